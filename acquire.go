@@ -165,7 +165,8 @@ func (l *locker) try(ctx context.Context, name string, s *settings) (*Handle, er
 // bid is an acquisition under way: its claim, and the Handle that it may become.
 type bid struct {
 	lane.Trip
-	h *Handle
+	h      *Handle
+	waited bool // the store has answered that another has the lock
 }
 
 // newBid returns a bid with a new ID, or nil if the Locker is closing.
@@ -202,7 +203,7 @@ func (l *locker) contend(ctx context.Context, name string, s *settings, turn *li
 		} else if turn != nil && isHeld(&b.Claim) {
 			last = heldBy(&b.Claim)
 			turn.Say(last)
-			outage.now = 0
+			outage.now, b.waited = 0, true
 			if l.wait(ctx, b); b.Claim.State != driver.Granted {
 				last = heldBy(&b.Claim) // the store may know more by now
 				continue
@@ -277,15 +278,15 @@ func (l *locker) grant(ctx context.Context, b *bid) error {
 		return fmt.Errorf("%w: %s granted the lock without one", ErrNoToken, l.traits.Backend)
 	}
 	p, now := h.proven(c), driver.Now()
-	short := p.ttl < h.ttl || now.Sub(p.from) > h.ttl/8 // the store may answer with an older proof
-	if h.noRenew && short || p.until.Left(now) < min(h.ttl/6, 100*time.Millisecond) {
+	old := now.Sub(p.from) > h.ttl/8 // the store may answer with an older proof
+	if p.ttl < h.ttl || old && (b.waited || h.noRenew) || p.until.Left(now) < min(h.ttl/6, 100*time.Millisecond) {
 		return h.renewFirst(ctx, p, now)
 	}
 	return h.activate(p, now)
 }
 
-// renewFirst is for a grant of which little is left, or less than the TTL if no renewal
-// follows.
+// renewFirst has the store confirm the full TTL before Acquire returns a grant that has
+// less.
 func (h *Handle) renewFirst(ctx context.Context, p proof, now driver.Instant) error {
 	if p.until.Add(h.grace).Reached(now) {
 		// Another may have had the lock since, and a late copy of our request may have

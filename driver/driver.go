@@ -136,7 +136,7 @@ type Answer struct {
 	Token  int64         // Granted: the fencing token. It is greater than in every earlier grant of the name, and does not change while the claim has the lock. 0 for none; only a claim without Others needs one
 	Slot   int           // Granted, with Others for slots: the number of the claim's slot, 1 to Others+1. No other holder has it, and it does not change while the claim has the lock
 	From   Instant       // Granted: when the time to live began at the earliest; zero for the beginning of the call
-	Left   time.Duration // Granted: the time to live, or 0 if it is what was asked for. If it is less than half of that, Renew follows soon. Queued, Held: how long the holder has left; 0 if not known
+	Left   time.Duration // Granted: the time to live, or 0 if it is what was asked for. If it is less, Renew follows before Acquire returns. Queued, Held: how long the holder has left; 0 if not known
 	Holder string        // Queued, Held: the holder's label, if known
 	Again  time.Duration // Queued, Held: the longest pause before the next Take. 0 if the store does not know: then Wait decides, or ten times a second without Wait
 }
