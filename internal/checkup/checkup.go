@@ -13,7 +13,27 @@ type Finding struct {
 	What  string `json:"what"`  // the fault, and the server that has it
 	Why   string `json:"why"`   // what it means for a lock
 	Mend  string `json:"mend"`  // the command, or the change, that mends it
+
+	// Unchecked marks a check that could not be made, although the server is reachable.
+	Unchecked bool `json:"unchecked,omitempty"`
 }
+
+// Unchecked reports a check that a missing permission or a server setting prevented. mend
+// says how to allow it, or how to make it by hand.
+func Unchecked(what, why, mend string) Finding {
+	return Finding{What: what, Why: why, Mend: mend, Unchecked: true}
+}
+
+type readOnlyKey struct{}
+
+// ReadOnly marks the context of an Open whose store will only be inspected or checked.
+// Such an Open writes nothing to the servers, and succeeds where they refuse writes.
+func ReadOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, readOnlyKey{}, true)
+}
+
+// IsReadOnly reports whether ctx comes from [ReadOnly].
+func IsReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != nil }
 
 // Patient is a [driver.Store] whose servers can be checked. An error says what could not be
 // checked; the findings are from the rest.
