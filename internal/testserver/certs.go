@@ -70,6 +70,15 @@ func makeCerts(dir string) (*Certs, error) {
 	return c, issue(ca, caKey, "client", c.Cert, c.Key)
 }
 
+// makeCertsFor is makeCerts for a server that runs as another user.
+func makeCertsFor(as *runAs, dir string) (*Certs, error) {
+	c, err := makeCerts(dir)
+	if err != nil {
+		return nil, err
+	}
+	return c, errors.Join(as.own(c.CA), as.own(c.serverCert), as.own(c.serverKey))
+}
+
 // template is what all certificates have in common. They are good from an hour
 // ago, for clocks that jump, and for a day.
 func template(name string) *x509.Certificate {

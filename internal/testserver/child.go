@@ -14,6 +14,9 @@ import (
 // errStopped is the answer of a server that does not run.
 var errStopped = errors.New("the server does not run")
 
+// startTimeout bounds the start of a server, also on a busy machine.
+const startTimeout = 2 * time.Minute
+
 // child is a server as a child process, in a process group of its own.
 type child struct {
 	path    string
@@ -23,6 +26,7 @@ type child struct {
 	logFile string
 	as      *runAs // whom it runs as; nil: the test's own user
 	polite  bool   // it ends at an interrupt; a request to terminate lets it wait for its clients
+	patient bool   // a clean shutdown matters: stop waits 30 s for it, not 3
 	spreads bool   // its children have process groups of their own
 
 	mu   sync.Mutex
@@ -124,10 +128,10 @@ func (c *child) kill() error {
 	if err := c.signal(c.everyone(killGroup)); err != nil {
 		return err
 	}
-	return c.reap(10 * time.Second)
+	return c.reap(time.Minute)
 }
 
-// stop asks the process to end, and kills it if it has not after 3 s. A process
+// stop asks the process to end, and kills it if it has not in time. A process
 // that does not run is no error.
 func (c *child) stop() error {
 	c.mu.Lock()
@@ -135,6 +139,10 @@ func (c *child) stop() error {
 	c.mu.Unlock()
 	if !runs {
 		return nil
+	}
+	timeout := 3 * time.Second
+	if c.patient {
+		timeout = 30 * time.Second
 	}
 	stop := stopGroup
 	if c.polite {
@@ -146,11 +154,11 @@ func (c *child) stop() error {
 	if c.signal(stop) == nil {
 		select {
 		case <-c.ended():
-		case <-time.After(3 * time.Second):
+		case <-time.After(timeout):
 			_ = c.signal(c.everyone(killGroup)) // it may have ended this moment
 		}
 	}
-	return c.reap(10 * time.Second)
+	return c.reap(time.Minute)
 }
 
 // reap waits for the end of a process that was told to end.
@@ -175,8 +183,8 @@ func (c *child) tail() string {
 	return lastLines(string(text))
 }
 
-// lastLines are the last five, as one.
+// lastLines are the last forty, as one.
 func lastLines(text string) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	return strings.Join(lines[max(0, len(lines)-5):], " | ")
+	return strings.Join(lines[max(0, len(lines)-40):], " | ")
 }

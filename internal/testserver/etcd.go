@@ -31,12 +31,25 @@ type EtcdOptions struct {
 	// what is measured wants that. A test that kills processes loses nothing without.
 	Durable bool
 
+	// Stock keeps the server's default settings, apart from address, port and
+	// folder. It implies Durable.
+	Stock bool
+
+	// TLS makes Addrs speak TLS, with the certificates of Certs. Leader does not work then.
+	TLS bool
+
 	// Args are added to each member's command line.
 	Args []string
 }
 
 // Etcd is a cluster of one or more members.
-type Etcd struct{ Members }
+type Etcd struct {
+	Members
+	certs *Certs
+}
+
+// Certs are the files for a client of a server with TLS; nil without.
+func (e *Etcd) Certs() *Certs { return e.certs }
 
 const etcdCure = "set INTERLOCK_ETCD_ADDR, or INTERLOCK_ETCD to the path of an etcd program (tools/etcdserver builds one), or install etcd-server"
 
@@ -59,7 +72,7 @@ func NeedEtcd(t testing.TB, o EtcdOptions) *Etcd {
 // StartEtcd starts an etcd and returns when it has a leader. The caller ends it
 // with Stop. The error matches [ErrNone] if no way can give one here.
 func StartEtcd(ctx context.Context, o EtcdOptions) (*Etcd, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	try, err := ways()
 	if err != nil {
@@ -93,10 +106,10 @@ func etcdFromEnv(ctx context.Context, o EtcdOptions) (*Etcd, error) {
 	if addr == "" {
 		return nil, unavailable("INTERLOCK_ETCD_ADDR is not set")
 	}
-	if o.Own || o.Members > 1 || o.System || o.Durable || len(o.Args) > 0 {
+	if o.Own || o.Stock || o.TLS || o.Members > 1 || o.System || o.Durable || len(o.Args) > 0 {
 		return nil, unavailable("INTERLOCK_ETCD_ADDR is set, but the test needs a server of its own")
 	}
-	e := &Etcd{Members{{addr: addr, host: foreign{addr}, probe: probeEtcd}}}
+	e := &Etcd{Members: Members{{addr: addr, host: foreign{addr}, probe: probeEtcd}}}
 	return e, e.awaitUp(ctx)
 }
 
@@ -146,20 +159,47 @@ func startEtcdOnce(ctx context.Context, path string, o EtcdOptions) (_ *Etcd, er
 	}
 	for i, m := range e.Members {
 		p := m.host.(*ownedChild)
-		p.args = append([]string{
+		p.args = []string{
 			"--name", fmt.Sprintf("n%d", i), "--data-dir", filepath.Join(m.dir, "data"),
 			"--listen-client-urls", "http://" + m.addr, "--advertise-client-urls", "http://" + m.addr,
 			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i],
 			"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
-			"--heartbeat-interval", "50", "--election-timeout", "500",
-			"--unsafe-no-fsync=" + strconv.FormatBool(!o.Durable),
-		}, o.Args...)
+		}
+		if !o.Stock {
+			p.args = append(p.args, "--heartbeat-interval", "50", "--election-timeout", "500",
+				"--unsafe-no-fsync="+strconv.FormatBool(!o.Durable))
+		}
+		if o.TLS {
+			args, err := e.secure(ctx, m)
+			if err != nil {
+				return nil, err
+			}
+			p.args = append(p.args, args...)
+		}
+		p.args = append(p.args, o.Args...)
 		p.env = []string{"ETCD_LOG_LEVEL=error"}
 		if err := p.child.start(); err != nil {
 			return nil, err
 		}
 	}
 	return e, e.awaitUp(ctx)
+}
+
+// secure returns the arguments that make m speak TLS. Its probe moves to a plain port.
+func (e *Etcd) secure(ctx context.Context, m *Member) ([]string, error) {
+	port, err := freePort(ctx, false)
+	if err == nil && e.certs == nil {
+		e.certs, err = makeCerts(m.dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m.probe = func(ctx context.Context, _ string) error { return probeEtcd(ctx, loopback(port)) }
+	return []string{
+		"--listen-client-urls", "https://" + m.addr, "--advertise-client-urls", "https://" + m.addr,
+		"--listen-metrics-urls", "http://" + loopback(port),
+		"--cert-file", e.certs.serverCert, "--key-file", e.certs.serverKey, "--trusted-ca-file", e.certs.CA,
+	}, nil
 }
 
 // probeEtcd asks a member whether it is well, which it says once it has a

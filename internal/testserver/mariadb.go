@@ -9,24 +9,47 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
-	"time"
 )
+
+// MariaDBOptions say what a MariaDB must be like.
+type MariaDBOptions struct {
+	// Stock keeps the server's default settings, apart from address, port and
+	// folder. Privileges are checked, and root has no password.
+	Stock bool
+
+	// TLS lets clients use TLS, with the certificates of Certs.
+	TLS bool
+
+	// Args are added to the command line: "--wait-timeout=30".
+	Args []string
+}
 
 // MariaDB is a server with an empty database, test.
 type MariaDB struct {
 	Members
-	host *postgresProcess
+	host  *postgresProcess
+	certs *Certs
 }
+
+// Certs are the files for a client of a server with TLS; nil without.
+func (m *MariaDB) Certs() *Certs { return m.certs }
 
 // NeedMariaDB starts a MariaDB for a test, and ends it with it. Without one the
 // test is skipped, loudly, or fails if INTERLOCK_REQUIRE says so.
 func NeedMariaDB(t testing.TB) *MariaDB {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	return NeedMariaDBWith(t, MariaDBOptions{})
+}
+
+// NeedMariaDBWith is [NeedMariaDB] with options.
+func NeedMariaDBWith(t testing.TB, o MariaDBOptions) *MariaDB {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
-	m, err := startMariaDB(ctx)
+	m, err := startMariaDB(ctx, o)
 	if err != nil {
 		skipOrFail(t, "mariadb", "install mariadb-server", err)
 	}
@@ -48,9 +71,9 @@ func mariaDBProgram(names ...string) (string, error) {
 	return "", unavailable("%s is not on PATH", names[0])
 }
 
-func startMariaDB(ctx context.Context) (*MariaDB, error) {
+func startMariaDB(ctx context.Context, o MariaDBOptions) (*MariaDB, error) {
 	for range 5 {
-		m, err := startMariaDBOnce(ctx)
+		m, err := startMariaDBOnce(ctx, o)
 		if err == nil || !errors.Is(err, errPortTaken) {
 			return m, err
 		}
@@ -58,7 +81,7 @@ func startMariaDB(ctx context.Context) (*MariaDB, error) {
 	return nil, fmt.Errorf("5 free ports, and each %w", errPortTaken)
 }
 
-func startMariaDBOnce(ctx context.Context) (_ *MariaDB, err error) {
+func startMariaDBOnce(ctx context.Context, o MariaDBOptions) (_ *MariaDB, err error) {
 	program, err := mariaDBProgram("mariadbd", "mysqld")
 	if err != nil {
 		return nil, err
@@ -80,11 +103,19 @@ func startMariaDBOnce(ctx context.Context) (_ *MariaDB, err error) {
 		return nil, err
 	}
 	data := filepath.Join(home, "data")
+	// A starting server deletes every temporary table in its tmpdir, also those
+	// of other servers, so each needs a tmpdir of its own.
+	common := []string{"--no-defaults", "--datadir=" + data, "--tmpdir=" + home}
+	var tuned []string
+	if !o.Stock {
+		common = append(common, "--innodb-log-file-size=8M")
+		tuned = []string{"--skip-grant-tables", "--skip-log-bin", "--innodb-buffer-pool-size=16M", "--innodb-flush-log-at-trx-commit=2"}
+	}
+	setup := filepath.Join(home, "setup.sql")
 	p := &postgresProcess{home: home, child: child{
-		path: program, dir: home, logFile: filepath.Join(home, "log"), as: as, polite: true,
-		args: []string{"--no-defaults", "--datadir=" + data, "--port=" + strconv.Itoa(port), "--bind-address=127.0.0.1",
-			"--socket=" + filepath.Join(home, "s"), "--pid-file=" + filepath.Join(home, "pid"), "--skip-grant-tables",
-			"--skip-log-bin", "--innodb-buffer-pool-size=16M", "--innodb-flush-log-at-trx-commit=2"},
+		path: program, dir: home, logFile: filepath.Join(home, "log"), as: as, patient: o.Stock,
+		args: slices.Concat(common, tuned, []string{"--port=" + strconv.Itoa(port), "--bind-address=127.0.0.1",
+			"--socket=" + filepath.Join(home, "s"), "--pid-file=" + filepath.Join(home, "pid"), "--init-file=" + setup}, o.Args),
 	}}
 	addr := loopback(port)
 	m := &MariaDB{host: p, Members: Members{{addr: addr, dir: data, host: p, probe: probeMariaDB}}}
@@ -93,15 +124,22 @@ func startMariaDBOnce(ctx context.Context) (_ *MariaDB, err error) {
 			err = errors.Join(err, p.stop(), p.dispose())
 		}
 	}()
-	if err := as.own(home); err != nil {
+	if err := errors.Join(os.WriteFile(setup, []byte("CREATE DATABASE IF NOT EXISTS test;\n"), 0o600), as.own(setup), as.own(home)); err != nil {
 		return nil, err
 	}
-	create := exec.CommandContext(ctx, install, "--no-defaults", "--datadir="+data, "--auth-root-authentication-method=normal", "--skip-name-resolve")
+	if o.TLS {
+		if m.certs, err = makeCertsFor(as, home); err != nil {
+			return nil, err
+		}
+		p.args = append(p.args, "--ssl-ca="+m.certs.CA, "--ssl-cert="+m.certs.serverCert, "--ssl-key="+m.certs.serverKey)
+	}
+	// The installer's own test database comes with anonymous users and public privileges.
+	create := exec.CommandContext(ctx, install, append(common, "--auth-root-authentication-method=normal", "--skip-name-resolve", "--skip-test-db")...)
 	create.Dir = home
 	create.SysProcAttr = ownGroup()
 	as.become(create.SysProcAttr)
 	if out, err := create.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", filepath.Base(install), err, lastLines(string(out)))
+		return nil, fmt.Errorf("%s: %w: %s", filepath.Base(install), err, out)
 	}
 	if err := p.child.start(); err != nil {
 		return nil, err

@@ -34,9 +34,15 @@ func (m *Member) awaitUp(ctx context.Context) error {
 	ended := m.host.ended()
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
+	// A starting server may leave a probe unanswered, so the timeout starts short.
+	timeout := time.Second
 	for {
-		pctx, cancel := context.WithTimeout(ctx, time.Second)
+		began := time.Now()
+		pctx, cancel := context.WithTimeout(ctx, timeout)
 		err := m.probe(pctx, m.addr)
+		if time.Since(began) >= timeout {
+			timeout += time.Second
+		}
 		cancel()
 		if err == nil {
 			return nil
@@ -88,7 +94,7 @@ func (ms Members) Kill() error { return ms.each((*Member).Kill) }
 
 // Restart starts every member again, and returns when all are well.
 func (ms Members) Restart() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if err := ms.each(func(m *Member) error { return errors.Join(m.host.stop(), m.host.start(ctx)) }); err != nil {
 		return err

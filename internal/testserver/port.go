@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 )
 
@@ -33,11 +34,25 @@ func init() { lastPort.Store(rand.Uint32N(portMax - portMin)) }
 func freePort(ctx context.Context, bus bool) (int, error) {
 	for range 200 {
 		port := portMin + int(lastPort.Add(portStep)%(portMax-portMin))
-		if isFree(ctx, port) && (!bus || isFree(ctx, port+busStep)) {
+		if reserve(ctx, port) && isFree(ctx, port) && (!bus || isFree(ctx, port+busStep)) {
 			return port, nil
 		}
 	}
 	return 0, fmt.Errorf("no free port among 200 tried between %d and %d", portMin, portMax)
+}
+
+// reserved keeps the sockets of reserve open until the process ends.
+var reserved sync.Map
+
+// reserve binds the UDP port of the same number. That keeps other test processes
+// off the TCP port while its server is being set up or restarted.
+func reserve(ctx context.Context, port int) bool {
+	conn, err := new(net.ListenConfig).ListenPacket(ctx, "udp", loopback(port))
+	if err != nil {
+		return false
+	}
+	reserved.Store(port, conn)
+	return true
 }
 
 func isFree(ctx context.Context, port int) bool {

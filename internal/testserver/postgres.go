@@ -23,6 +23,13 @@ type PostgresOptions struct {
 	// others would notice. Every other option implies it.
 	Own bool
 
+	// Stock keeps the server's default settings, apart from address, port and
+	// folder. Users log in without a password, as after a plain initdb.
+	Stock bool
+
+	// TLS lets clients use TLS, with the certificates of Certs, in the process way only.
+	TLS bool
+
 	// Settings are added to the command line: "fsync=off".
 	Settings []string
 
@@ -31,7 +38,7 @@ type PostgresOptions struct {
 }
 
 func (o PostgresOptions) plain() bool {
-	return !o.Own && len(o.Settings) == 0 && o.StandbyOf == nil
+	return !o.Own && !o.Stock && !o.TLS && len(o.Settings) == 0 && o.StandbyOf == nil
 }
 
 // Postgres is a server. Its methods may be called from many goroutines.
@@ -42,14 +49,19 @@ type Postgres struct {
 	url  string
 	dir  string // of its data; empty where it has none on this host
 	host host
+
+	certs *Certs
 }
+
+// Certs are the files for a client of a server with TLS; nil without.
+func (p *Postgres) Certs() *Certs { return p.certs }
 
 // StartPostgres starts a Postgres and returns when it answers. The caller ends
 // it with Stop. The error matches [ErrNone] if no way can give one here.
 func StartPostgres(ctx context.Context, o PostgresOptions) (*Postgres, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Minute)
+		ctx, cancel = context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 	}
 	try, err := ways()
@@ -151,7 +163,7 @@ func (p *Postgres) Kill() error { return p.host.kill() }
 // Restart starts the server again with the same port, data and settings, after a
 // fast shutdown if it runs. It returns when the server answers.
 func (p *Postgres) Restart() error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	for {
 		if err := errors.Join(p.host.stop(), p.host.start(ctx)); err != nil {
@@ -197,7 +209,7 @@ func (p *Postgres) awaitUp(ctx context.Context) error {
 // probe begins a session, and looks whether the server lets it come to the
 // password or refuses it for being at its start.
 func (p *Postgres) probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", p.addr)

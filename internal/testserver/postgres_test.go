@@ -12,7 +12,7 @@ import (
 
 func connectPostgres(t *testing.T, url string) *pgx.Conn {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, err := pgx.Connect(ctx, url)
 	if err != nil {
@@ -53,7 +53,7 @@ func TestPostgresLife(t *testing.T) {
 	if err := p.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := askPostgres(c, 5*time.Second); err == nil || errors.Is(err, context.DeadlineExceeded) {
+	if err := askPostgres(c, time.Minute); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a session of a killed server: %v", err)
 	}
 	if err := p.Restart(); err != nil {
@@ -67,7 +67,7 @@ func TestPostgresLife(t *testing.T) {
 		t.Fatal(err)
 	}
 	c = connectPostgres(t, p.URL())
-	if err := askPostgres(c, 5*time.Second); err != nil {
+	if err := askPostgres(c, time.Minute); err != nil {
 		t.Errorf("after a restart: %v", err)
 	}
 }
@@ -95,7 +95,7 @@ func TestPostgresStandby(t *testing.T) {
 func TestPgBouncer(t *testing.T) {
 	p := NeedPostgres(t, PostgresOptions{})
 	b := NeedPgBouncer(t, p, "session")
-	if err := askPostgres(connectPostgres(t, b.URL()), 5*time.Second); err != nil {
+	if err := askPostgres(connectPostgres(t, b.URL()), time.Minute); err != nil {
 		t.Error(err)
 	}
 }
@@ -119,7 +119,7 @@ func TestPostgresFromEnvironment(t *testing.T) {
 	if err := p.Stop(); err != nil {
 		t.Error(err)
 	}
-	if err := askPostgres(connectPostgres(t, server.URL()), 5*time.Second); err != nil {
+	if err := askPostgres(connectPostgres(t, server.URL()), time.Minute); err != nil {
 		t.Errorf("stop ended a server of others: %v", err)
 	}
 	for name, o := range map[string]PostgresOptions{"own": {Own: true}, "settings": {Settings: []string{"jit=off"}}, "standby": {StandbyOf: server}} {

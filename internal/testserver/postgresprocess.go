@@ -90,7 +90,7 @@ func startPostgresOnce(ctx context.Context, bin string, as *runAs, o PostgresOpt
 	data := filepath.Join(home, "data")
 	p := &postgresProcess{home: home, child: child{
 		path: filepath.Join(bin, "postgres"), dir: data, logFile: filepath.Join(home, "postgres.log"),
-		as: as, polite: true, spreads: true, args: postgresArgs(port, "127.0.0.1", data, o),
+		as: as, polite: true, patient: o.Stock, spreads: true, args: postgresArgs(port, "127.0.0.1", data, o),
 	}}
 	s := &Postgres{o: o, addr: loopback(port), port: port, url: postgresURL(port), dir: data, host: p}
 	defer func() {
@@ -101,6 +101,12 @@ func startPostgresOnce(ctx context.Context, bin string, as *runAs, o PostgresOpt
 	if err := as.own(home); err != nil {
 		return nil, err
 	}
+	if o.TLS {
+		if s.certs, err = makeCertsFor(as, home); err != nil {
+			return nil, err
+		}
+		p.args = append(p.args, "-c", "ssl=on", "-c", "ssl_ca_file="+s.certs.CA, "-c", "ssl_cert_file="+s.certs.serverCert, "-c", "ssl_key_file="+s.certs.serverKey)
+	}
 	make := exec.CommandContext(ctx, filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
 	if m := o.StandbyOf; m != nil {
 		make = exec.CommandContext(ctx, filepath.Join(bin, "pg_basebackup"), "-D", data, "-h", "127.0.0.1", "-p", strconv.Itoa(m.port), "-U", "postgres",
@@ -110,7 +116,7 @@ func startPostgresOnce(ctx context.Context, bin string, as *runAs, o PostgresOpt
 	make.SysProcAttr = ownGroup()
 	as.become(make.SysProcAttr)
 	if out, err := make.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", filepath.Base(make.Path), err, lastLines(string(out)))
+		return nil, fmt.Errorf("%s: %w: %s", filepath.Base(make.Path), err, out)
 	}
 	if err := p.child.start(); err != nil {
 		return nil, err
@@ -124,9 +130,9 @@ func postgresURL(port int) string {
 
 // postgresArgs is the command line of a Postgres that listens on bind:port.
 func postgresArgs(port int, bind, data string, o PostgresOptions) []string {
-	settings := []string{
-		"listen_addresses=" + bind, "unix_socket_directories=", "max_connections=200", "shared_buffers=16MB",
-		"autovacuum=off", "jit=off", "logging_collector=off",
+	settings := []string{"listen_addresses=" + bind, "unix_socket_directories="}
+	if !o.Stock {
+		settings = append(settings, "max_connections=200", "shared_buffers=16MB", "autovacuum=off", "jit=off", "logging_collector=off")
 	}
 	args := []string{"-p", strconv.Itoa(port)}
 	if data != "" {

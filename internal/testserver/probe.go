@@ -39,7 +39,7 @@ func (r *Redis) awaitUp(ctx context.Context) error {
 // a second after a refused first dial. Any answer will do, an error too, except
 // that the server loads its data still.
 func (r *Redis) probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", r.addr)

@@ -18,6 +18,10 @@ type RedisOptions struct {
 	// do. Every other option implies it.
 	Own bool
 
+	// Stock keeps the server's default settings, apart from address, port and
+	// folder.
+	Stock bool
+
 	// Args are added to the command line and win over those given here. Each
 	// word is an argument of its own: "--appendonly", "yes".
 	Args []string
@@ -38,7 +42,7 @@ type RedisOptions struct {
 
 // plain tells whether a server that others use too will do.
 func (o RedisOptions) plain() bool {
-	return !o.Own && len(o.Args) == 0 && o.Dir == "" && !o.FakeClock && o.ReplicaOf == nil && !o.Cluster && !o.TLS && o.sentinel == "" && o.room == 0
+	return !o.Own && !o.Stock && len(o.Args) == 0 && o.Dir == "" && !o.FakeClock && o.ReplicaOf == nil && !o.Cluster && !o.TLS && o.sentinel == "" && o.room == 0
 }
 
 // host is what a Redis runs in: a child process, a container, or neither.
@@ -68,7 +72,7 @@ type Redis struct {
 func StartRedis(ctx context.Context, o RedisOptions) (*Redis, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 30*time.Second)
+		ctx, cancel = context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 	}
 	try, err := ways()
@@ -187,7 +191,7 @@ func (r *Redis) Kill() error { return r.host.kill() }
 // Restart starts the server again with the same port, folder and arguments,
 // after a clean stop if it runs. It returns when the server answers.
 func (r *Redis) Restart() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if err := r.host.stop(); err != nil {
 		return err

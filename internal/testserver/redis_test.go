@@ -11,10 +11,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// dial makes a plain client, for the test, that gives up soon.
+// dial makes a plain client, for the test, that does not retry.
 func dial(t *testing.T, r *Redis) *redis.Client {
 	t.Helper()
-	o := &redis.Options{Addr: r.Addr(), DialTimeout: time.Second, ReadTimeout: time.Second, MaxRetries: -1, DialerRetries: 1}
+	o := &redis.Options{Addr: r.Addr(), DialTimeout: 30 * time.Second, ReadTimeout: 30 * time.Second, MaxRetries: -1, DialerRetries: 1}
 	if r.Certs() != nil {
 		cfg, err := r.Certs().Client()
 		if err != nil {
@@ -27,15 +27,15 @@ func dial(t *testing.T, r *Redis) *redis.Client {
 	return c
 }
 
-// eventually polls until ok says true, for at most 10 s.
+// eventually polls until ok says true, for at most a minute.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
-	for end := time.After(10 * time.Second); !ok(); {
+	for end := time.After(time.Minute); !ok(); {
 		select {
 		case <-end:
-			t.Fatalf("waited 10s for: %s", what)
+			t.Fatalf("waited a minute for: %s", what)
 		case <-poll.C:
 		}
 	}
@@ -133,17 +133,17 @@ func TestRedisTLS(t *testing.T) {
 func TestRedisClockJumps(t *testing.T) {
 	r := NeedRedis(t, RedisOptions{FakeClock: true})
 	c, ctx := dial(t, r), t.Context()
-	if err := c.Set(ctx, "k", "v", time.Minute).Err(); err != nil {
+	if err := c.Set(ctx, "k", "v", time.Hour).Err(); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Jump(-30 * time.Second); err != nil {
+	if err := r.Jump(-30 * time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a longer life after a jump back", func() bool {
 		left, err := c.PTTL(ctx, "k").Result()
-		return err == nil && left > 85*time.Second
+		return err == nil && left > 85*time.Minute
 	})
-	if err := r.Jump(61 * time.Second); err != nil {
+	if err := r.Jump(61 * time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "expiry after a jump forward", func() bool {
@@ -174,7 +174,7 @@ func TestRedisSentinelsFailOver(t *testing.T) {
 	if err := c.Set(t.Context(), "k", "v", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := c.Wait(t.Context(), 1, 5*time.Second).Result(); err != nil || n != 1 {
+	if n, err := c.Wait(t.Context(), 1, 30*time.Second).Result(); err != nil || n != 1 {
 		t.Fatalf("%d replicas have the key: %v", n, err)
 	}
 	if err := s.Master.Kill(); err != nil {

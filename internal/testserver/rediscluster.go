@@ -131,7 +131,7 @@ func stopAll(servers []*Redis) error {
 
 // do runs fn with a client of this server alone.
 func (r *Redis) do(fn func(*redis.Client) error) error {
-	o := &redis.Options{Addr: r.addr, MaxRetries: -1, DialerRetries: 1, DialTimeout: time.Second}
+	o := &redis.Options{Addr: r.addr, MaxRetries: -1, DialerRetries: 1, DialTimeout: 30 * time.Second, ReadTimeout: 30 * time.Second}
 	if r.certs != nil {
 		var err error
 		if o.TLSConfig, err = r.certs.Client(); err != nil {

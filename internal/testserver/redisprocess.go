@@ -65,6 +65,7 @@ func startRedisOnce(ctx context.Context, path string, env []string, o RedisOptio
 	}
 	p := &ownedChild{removeDir: made, child: child{
 		path:    path,
+		patient: o.Stock,
 		dir:     dir,
 		logFile: filepath.Join(dir, "redis.log"),
 	}}
@@ -104,12 +105,15 @@ func redisArgs(o RedisOptions, port int, bind, dir string, certs *Certs) ([]stri
 	var args []string
 	if o.sentinel != "" {
 		args = append(args, sentinelFile, "--sentinel")
-	} else {
+	} else if !o.Stock {
 		args = append(args, "--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0")
 	}
 	// To a Redis in a container, its clients come from the engine's network, and
 	// in protected mode it would take them for strangers.
-	args = append(args, "--bind", bind, "--dir", dir, "--protected-mode", "no")
+	if !o.Stock || bind != "127.0.0.1" {
+		args = append(args, "--protected-mode", "no")
+	}
+	args = append(args, "--bind", bind, "--dir", dir)
 	if certs == nil {
 		args = append(args, "--port", strconv.Itoa(port))
 	} else {
@@ -118,8 +122,10 @@ func redisArgs(o RedisOptions, port int, bind, dir string, certs *Certs) ([]stri
 			"--tls-auth-clients", "optional", "--tls-replication", "yes", "--tls-cluster", "yes")
 	}
 	if o.Cluster {
-		args = append(args, "--cluster-enabled", "yes", "--cluster-config-file", "nodes.conf",
-			"--cluster-node-timeout", "2000", "--cluster-announce-ip", "127.0.0.1")
+		args = append(args, "--cluster-enabled", "yes", "--cluster-config-file", "nodes.conf", "--cluster-announce-ip", "127.0.0.1")
+		if !o.Stock {
+			args = append(args, "--cluster-node-timeout", "2000")
+		}
 	}
 	if m := o.ReplicaOf; m != nil {
 		if (m.certs != nil) != o.TLS {

@@ -1,6 +1,7 @@
 package testserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -34,6 +35,11 @@ type ZooKeeperOptions struct {
 	// Durable is as with [EtcdOptions].
 	Durable bool
 
+	// Stock keeps the settings of zoo_sample.cfg, apart from address, port and
+	// folder: a tick of 2 s, sessions of 4 to 40 s, 60 connections a host, and
+	// srvr as the only four-letter command. The admin server stays off.
+	Stock bool
+
 	// Settings are added to each member's configuration: "name=value".
 	Settings []string
 }
@@ -63,11 +69,12 @@ func NeedZooKeeper(t testing.TB, o ZooKeeperOptions) *ZooKeeper {
 // caller ends it with Stop. The error matches [ErrNone] if no way can give one
 // here.
 func StartZooKeeper(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if o.Tick == 0 {
-		o.Tick = 200 * time.Millisecond
+	if o.Stock {
+		o.Tick, o.Durable, o.KeepContainers = cmp.Or(o.Tick, 2*time.Second), true, true
 	}
+	o.Tick = cmp.Or(o.Tick, 200*time.Millisecond)
 	try, err := ways()
 	if err != nil {
 		return nil, err
@@ -98,7 +105,7 @@ func zooKeeperFromEnv(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, erro
 	if addr == "" {
 		return nil, unavailable("INTERLOCK_ZOOKEEPER_ADDR is not set")
 	}
-	if o.Own || o.Members > 1 || o.TLS || o.KeepContainers || o.Durable || len(o.Settings) > 0 {
+	if o.Own || o.Stock || o.Members > 1 || o.TLS || o.KeepContainers || o.Durable || len(o.Settings) > 0 {
 		return nil, unavailable("INTERLOCK_ZOOKEEPER_ADDR is set, but the test needs a server of its own")
 	}
 	z := &ZooKeeper{Members: Members{{addr: addr, host: foreign{addr}, probe: probeZooKeeper}}, Tick: 2 * time.Second}
@@ -178,14 +185,18 @@ func startZooKeeperOnce(ctx context.Context, java, jars string, o ZooKeeperOptio
 		m := &Member{addr: addr, dir: dir, host: p, probe: probeZooKeeper}
 		z.Members = append(z.Members, m)
 		config := append([]string{
-			"tickTime=" + strconv.FormatInt(o.Tick.Milliseconds(), 10), "initLimit=50", "syncLimit=10",
+			"tickTime=" + strconv.FormatInt(o.Tick.Milliseconds(), 10), "admin.enableServer=false",
 			"dataDir=" + filepath.Join(dir, "data"), "clientPortAddress=127.0.0.1", "clientPort=" + strconv.Itoa(ports[4*i+2]),
-			"admin.enableServer=false", "4lw.commands.whitelist=*", "maxClientCnxns=0",
-			"minSessionTimeout=" + strconv.FormatInt(2*o.Tick.Milliseconds(), 10), "maxSessionTimeout=120000",
 		}, ensemble...)
 		args := []string{"-Xms32m", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-			"-Dzookeeper.extendedTypesEnabled=true",
 			"-Dfile.encoding=UTF-8"} // or the locale decides what a password is
+		if o.Stock {
+			config = append(config, "initLimit=10", "syncLimit=5")
+		} else {
+			config = append(config, "initLimit=50", "syncLimit=10", "4lw.commands.whitelist=*", "maxClientCnxns=0",
+				"minSessionTimeout="+strconv.FormatInt(2*o.Tick.Milliseconds(), 10), "maxSessionTimeout=120000")
+			args = append(args, "-Dzookeeper.extendedTypesEnabled=true")
+		}
 		if !o.Durable {
 			args = append(args, "-Dzookeeper.forceSync=no")
 		}

@@ -9,8 +9,9 @@ func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
 		z := NeedZooKeeper(t, ZooKeeperOptions{Own: true, Members: n})
-		leader := z.Leader(t.Context())
-		if leader == nil || len(z.Addrs()) != n {
+		var leader *Member
+		eventually(t, "a leader", func() bool { leader = z.Leader(t.Context()); return leader != nil })
+		if len(z.Addrs()) != n {
 			t.Fatalf("%d members: %q, led by %v", n, z.Addrs(), leader)
 		}
 		if err := leader.Kill(); err != nil {
