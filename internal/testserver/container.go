@@ -2,44 +2,49 @@ package testserver
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/network"
-	"github.com/moby/moby/client"
-	"github.com/testcontainers/testcontainers-go"
 )
 
 // engineTimeout bounds one request to the container engine.
 const engineTimeout = 30 * time.Second
 
+// ContainerSpec describes a container to tools/containerctl.
+type ContainerSpec struct {
+	Image      string            `json:"image"`
+	Entrypoint []string          `json:"entrypoint"`
+	Cmd        []string          `json:"cmd"`
+	Env        map[string]string `json:"env"`
+	WorkingDir string            `json:"dir"`
+	Files      map[string][]byte `json:"files"`   // content by path in the container
+	Ports      []int             `json:"ports"`   // published under the same numbers on 127.0.0.1
+	NetworkOf  string            `json:"network"` // ID of the container whose network it joins
+}
+
 // contained is a server in a container.
 type contained struct {
-	docker *testcontainers.DockerClient
-	ctr    testcontainers.Container
+	id string
 
 	mu   sync.Mutex
 	done chan struct{} // closed when the container that start ran has ended; nil: does not run
 }
 
 // runContained creates a container, and starts it.
-func runContained(ctx context.Context, docker *testcontainers.DockerClient, req testcontainers.ContainerRequest) (*contained, error) {
-	ctr, err := testcontainers.GenericContainer(ctx, testcontainers.GenericContainerRequest{ContainerRequest: req, Started: true})
+func runContained(ctx context.Context, spec ContainerSpec) (*contained, error) {
+	encoded, err := json.Marshal(spec)
 	if err != nil {
-		if ctr != nil {
-			err = errors.Join(err, testcontainers.TerminateContainer(ctr))
-		}
 		return nil, err
 	}
-	c := &contained{docker: docker, ctr: ctr}
+	id, err := containerctl(ctx, "run", string(encoded))
+	if err != nil {
+		return nil, err
+	}
+	c := &contained{id: id}
 	c.watch()
 	return c, nil
 }
@@ -50,56 +55,41 @@ func (c *contained) watch() {
 	c.mu.Lock()
 	c.done = done
 	c.mu.Unlock()
-	wait := c.docker.ContainerWait(context.Background(), c.ctr.GetContainerID(), client.ContainerWaitOptions{Condition: container.WaitConditionNotRunning})
 	go func() {
-		select {
-		case <-wait.Result:
-		case <-wait.Error:
-		}
-		close(done)
+		defer close(done)
+		_, _ = containerctl(context.Background(), "wait", c.id) // fails if the container or the engine is gone
 	}()
 }
 
-// order sends one request about the container to the engine.
-func (c *contained) order(send func(ctx context.Context, id string) error) error {
+// request sends one request about the container to the engine.
+func (c *contained) request(verb string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), engineTimeout)
 	defer cancel()
-	c.mu.Lock()
-	runs := c.done != nil
-	c.mu.Unlock()
-	if !runs {
+	return containerctl(ctx, verb, c.id)
+}
+
+// signal is a request that needs a running container.
+func (c *contained) signal(verb string) error {
+	if c.ended() == nil {
 		return errStopped
 	}
-	return send(ctx, c.ctr.GetContainerID())
+	_, err := c.request(verb)
+	return err
 }
 
-func (c *contained) pause() error {
-	return c.order(func(ctx context.Context, id string) error {
-		_, err := c.docker.ContainerPause(ctx, id, client.ContainerPauseOptions{})
-		return err
-	})
-}
+func (c *contained) pause() error { return c.signal("pause") }
 
-func (c *contained) resume() error {
-	return c.order(func(ctx context.Context, id string) error {
-		_, err := c.docker.ContainerUnpause(ctx, id, client.ContainerUnpauseOptions{})
-		return err
-	})
-}
+func (c *contained) resume() error { return c.signal("unpause") }
 
 func (c *contained) kill() error {
-	err := c.order(func(ctx context.Context, id string) error {
-		_, err := c.docker.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "KILL"})
-		return err
-	})
-	if err != nil {
+	if err := c.signal("kill"); err != nil {
 		return err
 	}
 	return c.reap()
 }
 
 func (c *contained) start(ctx context.Context) error {
-	if _, err := c.docker.ContainerStart(ctx, c.ctr.GetContainerID(), client.ContainerStartOptions{}); err != nil {
+	if _, err := containerctl(ctx, "start", c.id); err != nil {
 		return err
 	}
 	c.watch()
@@ -108,20 +98,7 @@ func (c *contained) start(ctx context.Context) error {
 
 // stop asks the server to end, and the engine kills it if it has not after 3 s.
 func (c *contained) stop() error {
-	err := c.order(func(ctx context.Context, id string) error {
-		state, err := c.ctr.State(ctx)
-		if err != nil {
-			return err
-		}
-		if state.Paused {
-			if _, err := c.docker.ContainerUnpause(ctx, id, client.ContainerUnpauseOptions{}); err != nil {
-				return err
-			}
-		}
-		patience := 3
-		_, err = c.docker.ContainerStop(ctx, id, client.ContainerStopOptions{Timeout: &patience})
-		return err
-	})
+	err := c.signal("stop")
 	if errors.Is(err, errStopped) {
 		return nil
 	}
@@ -136,7 +113,7 @@ func (c *contained) reap() error {
 	select {
 	case <-c.ended():
 	case <-time.After(engineTimeout):
-		return fmt.Errorf("container %s was told to end and still runs after %v", c.ctr.GetContainerID(), engineTimeout)
+		return fmt.Errorf("container %s was told to end and still runs after %v", c.id, engineTimeout)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,18 +128,11 @@ func (c *contained) ended() <-chan struct{} {
 }
 
 func (c *contained) tail() string {
-	ctx, cancel := context.WithTimeout(context.Background(), engineTimeout)
-	defer cancel()
-	logs, err := c.ctr.Logs(ctx)
+	logs, err := c.request("logs")
 	if err != nil {
 		return err.Error()
 	}
-	defer logs.Close()
-	text, err := io.ReadAll(logs)
-	if err != nil {
-		return err.Error()
-	}
-	return lastLines(string(text))
+	return lastLines(logs)
 }
 
 // pod is the network of one or several containers: they reach each other on
@@ -179,10 +149,8 @@ type pod struct {
 
 // newPod starts a network with room for that many servers. The image's program
 // must be one that idle keeps running.
-func newPod(ctx context.Context, docker *testcontainers.DockerClient, image string, idle []string, room int) (*pod, error) {
+func newPod(ctx context.Context, image string, idle []string, room int) (*pod, error) {
 	p := &pod{}
-	var inside []string
-	published := network.PortMap{}
 	for len(p.ports) < room {
 		port, err := freePort(ctx, false)
 		if err != nil {
@@ -192,20 +160,13 @@ func newPod(ctx context.Context, docker *testcontainers.DockerClient, image stri
 			continue
 		}
 		p.ports = append(p.ports, port)
-		name := fmt.Sprintf("%d/tcp", port)
-		inside = append(inside, name)
-		published[network.MustParsePort(name)] = []network.PortBinding{{
-			HostIP:   netip.AddrFrom4([4]byte{127, 0, 0, 1}),
-			HostPort: strconv.Itoa(port),
-		}}
 	}
 	var err error
-	p.holder, err = runContained(ctx, docker, testcontainers.ContainerRequest{
-		Image:              image,
-		Entrypoint:         idle[:1],
-		Cmd:                idle[1:],
-		ExposedPorts:       inside,
-		HostConfigModifier: func(h *container.HostConfig) { h.PortBindings = published },
+	p.holder, err = runContained(ctx, ContainerSpec{
+		Image:      image,
+		Entrypoint: idle[:1],
+		Cmd:        idle[1:],
+		Ports:      p.ports,
 	})
 	if err != nil && (strings.Contains(err.Error(), "already in use") || strings.Contains(err.Error(), "already allocated")) {
 		return nil, fmt.Errorf("%w: %w", errPortTaken, err)
@@ -238,5 +199,6 @@ func (p *pod) leave() error {
 
 // remove kills the container if it runs, and removes it with its files.
 func (c *contained) remove() error {
-	return testcontainers.TerminateContainer(c.ctr, testcontainers.StopTimeout(0))
+	_, err := c.request("remove")
+	return err
 }

@@ -28,5 +28,7 @@
 // Every server listens on 127.0.0.1 only and dies with the test's process, also
 // if that is killed (on Linux; elsewhere a killed test leaves its servers).
 //
-// Nothing but tests may import this package: it brings a Docker client along.
+// Nothing but tests may import this package. Users of the library download what it
+// imports, so it imports no client but go-redis, and starts containers through
+// the program in tools/containerctl.
 package testserver

@@ -36,13 +36,12 @@ func TestOnlyLoopback(t *testing.T) {
 }
 
 func TestMissingImage(t *testing.T) {
-	docker, err := engine()
-	if err != nil {
-		t.Logf("no engine to ask: %v", err)
+	if way(os.Getenv("INTERLOCK_SERVERS")) != wayContainer {
+		t.Log("no engine to ask: make containers has one")
 		return
 	}
 	const image = "interlock.invalid/none:1"
-	if err := needImage(t.Context(), docker, image); !errors.Is(err, ErrNone) || !strings.Contains(err.Error(), "docker pull "+image) {
+	if err := needImage(t.Context(), image); !errors.Is(err, ErrNone) || !strings.Contains(err.Error(), "docker pull "+image) {
 		t.Errorf("missing image: %v", err)
 	}
 }

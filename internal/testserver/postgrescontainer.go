@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-
-	"github.com/moby/moby/api/types/container"
-	"github.com/testcontainers/testcontainers-go"
 )
 
 // postgresContainer is a Postgres in a container.
@@ -34,17 +31,13 @@ func startPostgresContainer(ctx context.Context, o PostgresOptions) (_ *Postgres
 	if o.StandbyOf != nil {
 		return nil, unavailable("a standby is given in the process way only")
 	}
-	docker, err := engine()
-	if err != nil {
-		return nil, err
-	}
 	image := postgresImage()
-	if err := needImage(ctx, docker, image); err != nil {
+	if err := needImage(ctx, image); err != nil {
 		return nil, err
 	}
 	var in *pod
 	for range 5 {
-		in, err = newPod(ctx, docker, image, []string{"sleep", "infinity"}, 1)
+		in, err = newPod(ctx, image, []string{"sleep", "infinity"}, 1)
 		if err == nil || !errors.Is(err, errPortTaken) {
 			break
 		}
@@ -58,13 +51,11 @@ func startPostgresContainer(ctx context.Context, o PostgresOptions) (_ *Postgres
 	}
 	p := &Postgres{o: o, addr: loopback(port), port: port, url: postgresURL(port)}
 	c := &postgresContainer{pod: in}
-	c.contained, err = runContained(ctx, docker, testcontainers.ContainerRequest{
-		Image: image,
-		Env:   map[string]string{"POSTGRES_HOST_AUTH_METHOD": "trust"},
-		Cmd:   append([]string{"postgres"}, postgresArgs(port, "0.0.0.0", "", o)...),
-		HostConfigModifier: func(h *container.HostConfig) {
-			h.NetworkMode = container.NetworkMode("container:" + in.holder.ctr.GetContainerID())
-		},
+	c.contained, err = runContained(ctx, ContainerSpec{
+		Image:     image,
+		Env:       map[string]string{"POSTGRES_HOST_AUTH_METHOD": "trust"},
+		Cmd:       append([]string{"postgres"}, postgresArgs(port, "0.0.0.0", "", o)...),
+		NetworkOf: in.holder.id,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("image %s: %w", image, err), in.leave())

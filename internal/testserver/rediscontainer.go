@@ -6,11 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"strings"
 	"sync"
-
-	"github.com/moby/moby/api/types/container"
-	"github.com/testcontainers/testcontainers-go"
 )
 
 // Folders inside of a Redis's container.
@@ -48,24 +44,20 @@ func startRedisContainer(ctx context.Context, o RedisOptions) (*Redis, error) {
 	if o.FakeClock {
 		return nil, unavailable("a container cannot have a clock of its own")
 	}
-	docker, err := engine()
-	if err != nil {
-		return nil, err
-	}
 	image := redisImage()
-	if err := needImage(ctx, docker, image); err != nil {
+	if err := needImage(ctx, image); err != nil {
 		return nil, err
 	}
-	in, err := o.network(ctx, docker, image)
+	in, err := o.network(ctx, image)
 	if err != nil {
 		return nil, err
 	}
-	return startContained(ctx, docker, image, in, o)
+	return startContained(ctx, image, in, o)
 }
 
 // network is the one that the server is to run in: another server's, or a new
 // one.
-func (o RedisOptions) network(ctx context.Context, docker *testcontainers.DockerClient, image string) (*pod, error) {
+func (o RedisOptions) network(ctx context.Context, image string) (*pod, error) {
 	near := o.near
 	if near == nil {
 		near = o.ReplicaOf
@@ -78,7 +70,7 @@ func (o RedisOptions) network(ctx context.Context, docker *testcontainers.Docker
 		return c.pod, nil
 	}
 	for range 5 {
-		p, err := newPod(ctx, docker, image, []string{"redis-server", "--bind", "127.0.0.1"}, max(o.room, 3))
+		p, err := newPod(ctx, image, []string{"redis-server", "--bind", "127.0.0.1"}, max(o.room, 3))
 		if err == nil || !errors.Is(err, errPortTaken) {
 			return p, err
 		}
@@ -86,7 +78,7 @@ func (o RedisOptions) network(ctx context.Context, docker *testcontainers.Docker
 	return nil, fmt.Errorf("5 sets of free ports, and of each %w", errPortTaken)
 }
 
-func startContained(ctx context.Context, docker *testcontainers.DockerClient, image string, in *pod, o RedisOptions) (_ *Redis, err error) {
+func startContained(ctx context.Context, image string, in *pod, o RedisOptions) (_ *Redis, err error) {
 	port, err := in.join()
 	if err != nil {
 		return nil, err
@@ -103,7 +95,7 @@ func startContained(ctx context.Context, docker *testcontainers.DockerClient, im
 		}
 	}()
 
-	var files []testcontainers.ContainerFile
+	files := map[string][]byte{}
 	var inside *Certs
 	if o.TLS {
 		if c.certsDir, err = os.MkdirTemp("", "interlock-certs-"); err != nil {
@@ -114,27 +106,25 @@ func startContained(ctx context.Context, docker *testcontainers.DockerClient, im
 		}
 		inside = &Certs{CA: path.Join(certsInContainer, "ca.crt"), serverCert: path.Join(certsInContainer, "server.crt"), serverKey: path.Join(certsInContainer, "server.key")}
 		for from, to := range map[string]string{r.certs.CA: inside.CA, r.certs.serverCert: inside.serverCert, r.certs.serverKey: inside.serverKey} {
-			files = append(files, testcontainers.ContainerFile{HostFilePath: from, ContainerFilePath: to, FileMode: 0o644})
+			if files[to], err = os.ReadFile(from); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if o.sentinel != "" {
-		files = append(files, testcontainers.ContainerFile{
-			Reader: strings.NewReader(o.sentinel), ContainerFilePath: path.Join(dataInContainer, sentinelFile), FileMode: 0o644,
-		})
+		files[path.Join(dataInContainer, sentinelFile)] = []byte(o.sentinel)
 	}
 	args, err := redisArgs(o, port, "0.0.0.0", dataInContainer, inside)
 	if err != nil {
 		return nil, err
 	}
-	c.contained, err = runContained(ctx, docker, testcontainers.ContainerRequest{
+	c.contained, err = runContained(ctx, ContainerSpec{
 		Image:      image,
 		Entrypoint: []string{"redis-server"},
 		Cmd:        args,
 		WorkingDir: dataInContainer,
 		Files:      files,
-		HostConfigModifier: func(h *container.HostConfig) {
-			h.NetworkMode = container.NetworkMode("container:" + in.holder.ctr.GetContainerID())
-		},
+		NetworkOf:  in.holder.id,
 	})
 	if err != nil {
 		return nil, err
