@@ -86,7 +86,6 @@ import (
 	"log/slog"
 	"os"
 	"reflect"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -241,6 +240,11 @@ func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 	l.renews = lane.New(l.life, s, l.traits, 1<<30, l.forsaken)
 	l.agenda = agenda.New(l.due)
 	l.events.log = l.setup.log
+	if w, ok := s.(driver.Warner); ok {
+		for _, warning := range w.Warnings() {
+			l.tell(slog.LevelWarn, warning)
+		}
+	}
 	return l, nil
 }
 
@@ -253,75 +257,6 @@ var hostOwner = sync.OnceValue(func() string {
 })
 
 func (l *locker) Guarantees() Guarantees { return l.traits.Guarantees }
-
-// Open returns a Locker for the store that url names, for instance
-//
-//	redis://user:password@host:6379/0?ttl=30s
-//
-// Import the package of the scheme, or github.com/interlock-go/lock/all for every
-// scheme. Besides the store's own parameters, a URL may have those of the Locker: ttl,
-// grace, max_hold, min_hold (durations with a unit), owner, token_base, and
-// renew=false. opts override them.
-//
-// Open returns [ErrInvalid] for a mistake in the URL or in opts, and [ErrUnavailable]
-// if the store does not answer. It parses the URL before it dials. ctx governs only the
-// opening. The Locker's Close closes the connection.
-func Open(ctx context.Context, url string, opts ...SetupOption) (Locker, error) {
-	if ctx == nil {
-		return nil, fmt.Errorf("open: %w: a nil context", ErrInvalid)
-	}
-	u, open, err := driver.Find(url)
-	if err != nil {
-		return nil, fmt.Errorf("open: %w", err)
-	}
-	own, err := urlOptions(u)
-	opts = slices.Concat(own, opts)
-	if err == nil {
-		err = new(setup).apply(opts) // refuse a bad option before anything is dialled
-	}
-	if err != nil {
-		return nil, fmt.Errorf("open: %w", err)
-	}
-	l, err := dial(ctx, u, open, opts)
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", u.Scheme, plain(err))
-	}
-	return l, nil
-}
-
-// dial returns when ctx ends, even if the Opener hangs. A Locker that comes too late is
-// closed.
-func dial(ctx context.Context, u *driver.URL, open driver.Opener, opts []SetupOption) (Locker, error) {
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
-	type result struct {
-		l   Locker
-		err error
-	}
-	results := make(chan result)
-	go func() {
-		var r result
-		if s, err := open.Open(ctx, u); err != nil {
-			r.err = err
-		} else if r.l, r.err = New(s, opts...); r.err != nil {
-			r.err = errors.Join(r.err, s.Close())
-		}
-		select {
-		case results <- r:
-		case <-ctx.Done():
-			if r.err == nil {
-				r.l.Close()
-			}
-		}
-	}()
-	select {
-	case r := <-results:
-		return r.l, r.err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
 
 // isNil also finds a nil pointer, map or function within an interface.
 func isNil(v any) bool {

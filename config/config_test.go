@@ -296,7 +296,7 @@ func TestSecretIsNotPrinted(t *testing.T) {
 	}
 	lc := Entry{URL: secret, Purpose: Efficiency}
 	values := []any{
-		secret, &secret, []Secret{secret}, map[string]Secret{"a": secret}, lc, &lc, struct{ C *Entry }{&lc}, struct{ C *Config }{&Config{map[string]Entry{"a": lc}}}, Config{map[string]Entry{"a": lc}},
+		secret, &secret, []Secret{secret}, map[string]Secret{"a": secret}, lc, &lc, struct{ C *Entry }{&lc}, struct{ C *Config }{&Config{Lockers: map[string]Entry{"a": lc}}}, Config{Lockers: map[string]Entry{"a": lc}},
 		u, *u, []driver.URL{*u}, struct{ U driver.URL }{*u}, struct{ u driver.URL }{*u}, struct{ u *driver.URL }{u}, set, struct{ S *Set }{set},
 	}
 	var out bytes.Buffer

@@ -71,6 +71,12 @@ type Waiter interface {
 	Wait(ctx context.Context, c *Claim)
 }
 
+// Warner is a [Store] whose settings may work but be risky.
+type Warner interface {
+	// Warnings returns a sentence for each such setting, without secrets. lock.New logs them.
+	Warnings() []string
+}
+
 // Op is what is asked for a [Claim].
 type Op uint8
 

@@ -65,7 +65,7 @@ func Find(url string) (*URL, Opener, error) {
 	}
 	from := "all stores but mysql come with import _ \"github.com/interlock-go/lock/all\""
 	if strings.HasPrefix(u.Scheme, "mysql") {
-		from = "mysql comes with import _ \"github.com/interlock-go/lock/mysql\", a module of its own, which the command interlock does not have"
+		from = "mysql comes with import _ \"github.com/interlock-go/lock/mysql\", a module of its own"
 	}
 	return nil, nil, fmt.Errorf("%w: URL: unknown scheme %q (%s; %s)", ErrInvalid, u.Scheme, have, from)
 }

@@ -1,0 +1,300 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// Both returns a Locker that holds each lock on two stores.
+//
+// Deprecated: Use migrate.Both, which is the same function and documents it.
+func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
+	b := &both{}
+	for i, l := range [...]Locker{tokens, other} {
+		if isNil(l) || isNil(unwrap(l)) {
+			return nil, fmt.Errorf("migrate: %w: a nil Locker", ErrInvalid)
+		}
+		b.sides[i] = side{l, l.Guarantees()}
+	}
+	if a, b := unwrap(tokens), unwrap(other); reflect.ValueOf(a).Comparable() && a == b {
+		return nil, fmt.Errorf("migrate: %w: both are the same Locker", ErrInvalid)
+	}
+	first, second := b.sides[0].promise, b.sides[1].promise
+	b.promise = Guarantees{
+		Backend: first.Backend + "+" + second.Backend,
+		Fencing: first.Fencing,
+		Ends:    EndsClock, // ours: nobody else renews the two locks
+		MinTTL:  max(first.MinTTL, second.MinTTL),
+		MaxTTL:  min(first.MaxTTL, second.MaxTTL),
+		Extend:  first.Extend && second.Extend,
+
+		Survives: first.Survives & second.Survives,
+	}
+	if b.promise.MinTTL > b.promise.MaxTTL {
+		return nil, fmt.Errorf("migrate: %w: no TTL suits both: %s has %v to %v, %s %v to %v", ErrInvalid,
+			first.Backend, first.MinTTL, first.MaxTTL, second.Backend, second.MinTTL, second.MaxTTL)
+	}
+	b.tie = first.Backend == second.Backend
+	if first.Backend > second.Backend {
+		b.start = 1
+	}
+	return New(b, opts...)
+}
+
+// unwrap returns the innermost Locker of l.
+func unwrap(l Locker) Locker {
+	for {
+		u, ok := l.(interface{ Unwrap() Locker })
+		if !ok {
+			return l
+		}
+		l = u.Unwrap()
+	}
+}
+
+// both is a store that takes each lock from two Lockers.
+type both struct {
+	sides   [2]side // in the order of Both's arguments
+	promise Guarantees
+	start   int  // the side whose lock is taken first
+	tie     bool // the stores are of the same kind, so other instances may use the other order
+}
+
+type side struct {
+	Locker
+	promise Guarantees
+}
+
+// pair is the Data of a claim: its two locks.
+type pair struct {
+	handles [2]*Handle // in the order of sides
+	watches []func() bool
+}
+
+func (b *both) Traits() driver.Traits {
+	return driver.Traits{Guarantees: b.promise, Tied: true} // the Close of either Locker frees its lock
+}
+
+// Close does nothing: the Lockers belong to the caller.
+func (b *both) Close() error { return nil }
+
+// Do takes both locks one after the other, confirms both, or frees both.
+func (b *both) Do(ctx context.Context, claims []*driver.Claim) {
+	c := claims[0]
+	switch c.Op {
+	case driver.Take:
+		began := time.Now()
+		for tries := 1; b.hold(ctx, c, b.take) && b.tie && !c.Queue && tries < 10; tries++ {
+			// Somebody who takes them in the other order may have found the same, and given way
+			// too. Without another attempt nobody would have the lock.
+			pause := time.NewTimer(rand.N(time.Since(began) + time.Millisecond))
+			select {
+			case <-pause.C:
+			case <-ctx.Done():
+				pause.Stop()
+			}
+		}
+	case driver.Renew:
+		p := c.Data.(*pair)
+		b.each(p, c, func(i int, h *Handle) error { return b.sides[i].confirm(ctx, h, c.TTL) })
+		if c.State == driver.Gone && c.Err == nil {
+			c.Answer = p.left()
+		}
+	case driver.Free:
+		b.free(ctx, c)
+	}
+}
+
+// Wait waits for one lock, and then for the other.
+func (b *both) Wait(ctx context.Context, c *driver.Claim) {
+	before := c.Answer
+	b.hold(ctx, c, func(ctx context.Context, c *driver.Claim, i int) (*Handle, error) {
+		first := c.Data.(*pair).handles[b.start]
+		if first != nil { // the wait for the second ends soon, or with the first
+			joined, leave := first.Join(ctx)
+			defer leave()
+			limited, cancel := context.WithTimeout(joined, b.patience(c))
+			defer cancel()
+			ctx = limited
+		}
+		return b.sides[i].Acquire(ctx, c.Name, b.options(c, i)...)
+	})
+	if c.State != driver.Granted {
+		c.Answer = before
+	}
+}
+
+// hold takes both locks with take, or none. It reports whether it had the first one, and the
+// second was held.
+func (b *both) hold(ctx context.Context, c *driver.Claim, take func(context.Context, *driver.Claim, int) (*Handle, error)) (halfway bool) {
+	p := new(pair)
+	c.Data = p
+	for _, i := range [...]int{b.start, 1 - b.start} {
+		h, err := take(ctx, c, i)
+		if err != nil {
+			b.refuse(c, i, err)
+			b.release(ctx, p) // their Lockers finish in the background if necessary
+			return i != b.start && c.State == driver.Held
+		}
+		p.handles[i] = h
+	}
+	p.watch(b, c.Lost)
+	c.Answer = p.left()
+	if b.promise.Fencing != FencingNone {
+		token, _ := p.handles[0].Token()
+		c.Token = int64(token)
+	}
+	return false
+}
+
+func (b *both) options(c *driver.Claim, i int) []Option {
+	opts := []Option{
+		TTL(c.TTL), NoRenew(), Owner(c.Owner),
+		Slots(1), Grace(0), MaxHold(1 << 60), MaxWait(1 << 60), // whatever the Locker's own defaults are
+	}
+	if i == 0 && c.Fenced {
+		opts = append(opts, WithToken())
+	}
+	return opts
+}
+
+func (b *both) take(ctx context.Context, c *driver.Claim, i int) (*Handle, error) {
+	return b.sides[i].TryAcquire(ctx, c.Name, b.options(c, i)...)
+}
+
+// queueLeast is the least time for which Wait stays in the first store's queue. Twice as long
+// is the most that a waiter may take to notice that the store is away.
+const queueLeast = 4 * time.Second
+
+// patience returns how long to wait for the second lock, while the first is held and not
+// renewed.
+func (b *both) patience(c *driver.Claim) time.Duration {
+	most := c.TTL / 8
+	if b.tie {
+		most = min(most, time.Second/2) // the second lock's holder may be waiting for the first
+	}
+	return time.Millisecond + rand.N(most)
+}
+
+// refuse sets the answer of a claim that did not get a lock. The Lockers make sure that
+// nothing of it is left.
+func (b *both) refuse(c *driver.Claim, i int, err error) {
+	if held, ok := errors.AsType[*HeldError](err); ok {
+		c.Answer = driver.Answer{State: driver.Held, Holder: held.Owner, Left: held.Left, Again: b.patience(c)}
+		if i == b.start { // Wait queues for it, so let it keep its place for a while
+			c.Again = queueLeast + rand.N(queueLeast)
+		}
+		return
+	}
+	c.Answer = driver.Answer{State: driver.Gone, Err: b.named(i, err)}
+}
+
+// named replaces the outer text of an inner Locker's error with the store's name. The
+// outer Locker adds the operation and the lock's name.
+func (b *both) named(i int, err error) error {
+	if err == nil {
+		return nil
+	}
+	if inner := errors.Unwrap(err); inner != nil {
+		err = inner
+	}
+	return fmt.Errorf("%s: %w", b.sides[i].promise.Backend, err)
+}
+
+// confirm asks the side's store whether h is still held.
+func (s side) confirm(ctx context.Context, h *Handle, ttl time.Duration) error {
+	if !s.promise.Extend {
+		ttl = h.TTL()
+	}
+	return h.Extend(ctx, ttl)
+}
+
+// left returns a grant that lasts until the earlier deadline of the two locks.
+func (p *pair) left() driver.Answer {
+	a := driver.Answer{State: driver.Granted, From: driver.Now()}
+	end := p.handles[0].Deadline()
+	if other := p.handles[1].Deadline(); other.Before(end) {
+		end = other
+	}
+	a.Left = max(time.Until(end), time.Millisecond)
+	return a
+}
+
+// watch calls lost when either lock is taken away. If a lock expires, the outer Locker
+// notices that itself.
+func (p *pair) watch(b *both, lost func(error)) {
+	for i, h := range p.handles {
+		ctx := h.Context()
+		p.watches = append(p.watches, context.AfterFunc(ctx, func() {
+			var why *LostError
+			switch errors.As(context.Cause(ctx), &why); {
+			case why != nil && why.Cause == CauseSessionEnded:
+				lost(fmt.Errorf("%w: on %w", driver.ErrSessionEnded, b.named(i, why)))
+			case why != nil && why.Cause == CauseExpired:
+			default:
+				lost(fmt.Errorf("%w: on %w", driver.ErrTaken, b.named(i, context.Cause(ctx))))
+			}
+		}))
+	}
+}
+
+// each calls do for both locks at once. On success the answer is Gone without an error.
+func (b *both) each(p *pair, c *driver.Claim, do func(i int, h *Handle) error) {
+	var errs [2]error
+	var wg sync.WaitGroup
+	for i, h := range p.handles {
+		if h != nil {
+			wg.Go(func() { errs[i] = b.named(i, do(i, h)) })
+		}
+	}
+	wg.Wait()
+	c.Answer = driver.Answer{State: driver.Gone}
+	for _, err := range errs {
+		if err != nil && !errors.Is(err, ErrLost) {
+			c.Answer = driver.Answer{Err: err}
+		}
+	}
+	for _, err := range errs {
+		if errors.Is(err, ErrLost) && (c.State == driver.Gone || c.Op == driver.Renew) {
+			c.Answer = driver.Answer{State: driver.Gone, Err: fmt.Errorf("%w: %w", driver.ErrTaken, err)}
+		}
+	}
+}
+
+func (b *both) free(ctx context.Context, c *driver.Claim) {
+	p, _ := c.Data.(*pair)
+	if p == nil {
+		c.Answer = driver.Answer{State: driver.Gone}
+		return
+	}
+	if c.Keep > 0 { // the locks are not freed, and last for their TTL
+		b.each(p, c, func(i int, h *Handle) error { return b.sides[i].confirm(ctx, h, h.TTL()) })
+		if c.State == driver.Gone && c.Err == nil {
+			c.Answer = p.left()
+		}
+		return
+	}
+	for _, stop := range p.watches {
+		stop()
+	}
+	b.each(p, c, func(_ int, h *Handle) error { return h.Release(ctx) })
+}
+
+// release releases the locks that a pair has.
+func (b *both) release(ctx context.Context, p *pair) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for i, h := range p.handles {
+		if h != nil {
+			_ = h.Release(ctx)
+			p.handles[i] = nil
+		}
+	}
+}

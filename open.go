@@ -1,0 +1,108 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// Open returns a Locker for the store that url names, for instance
+//
+//	redis://user:password@host:6379/0?ttl=30s
+//
+// Import the package of the scheme, or github.com/interlock-go/lock/all for every
+// scheme. Besides the store's own parameters, a URL may have those of the Locker: ttl,
+// grace, max_hold, min_hold (durations with a unit), owner, token_base, and
+// renew=false. opts override them.
+//
+// Open returns [ErrInvalid] for a mistake in the URL or in opts, and [ErrUnavailable]
+// if the store does not answer. It parses the URL before it dials. ctx governs only the
+// opening. The Locker's Close closes the connection.
+func Open(ctx context.Context, url string, opts ...SetupOption) (Locker, error) {
+	if ctx == nil {
+		return nil, fmt.Errorf("open: %w: a nil context", ErrInvalid)
+	}
+	u, open, opts, err := parseOpen(url, opts)
+	if err != nil {
+		return nil, fmt.Errorf("open: %w", err)
+	}
+	return dial(ctx, u.Scheme, func() (Locker, error) {
+		s, err := open.Open(ctx, u)
+		if err != nil {
+			return nil, err
+		}
+		l, err := New(s, opts...)
+		if err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		return l, nil
+	})
+}
+
+// OpenBackend returns the store that url names, for [New]. It refuses the parameters of
+// the Locker, such as ttl: give those to New as options, or use [Open].
+func OpenBackend(ctx context.Context, url string) (driver.Store, error) {
+	if ctx == nil {
+		return nil, fmt.Errorf("open: %w: a nil context", ErrInvalid)
+	}
+	u, open, err := driver.Find(url)
+	if err != nil {
+		return nil, fmt.Errorf("open: %w", err)
+	}
+	for _, name := range [...]string{"ttl", "grace", "max_hold", "min_hold", "owner", "token_base", "renew"} {
+		if u.Has(name) {
+			return nil, fmt.Errorf("open: %w: URL: parameter %q is the Locker's, not the store's: use Open, or give it to New as an option", ErrInvalid, name)
+		}
+	}
+	return dial(ctx, u.Scheme, func() (driver.Store, error) { return open.Open(ctx, u) })
+}
+
+// parseOpen is the part of Open that needs no connection. The options that it returns are
+// those of the URL, followed by opts.
+func parseOpen(url string, opts []SetupOption) (*driver.URL, driver.Opener, []SetupOption, error) {
+	u, open, err := driver.Find(url)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	own, err := urlOptions(u)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	opts = slices.Concat(own, opts)
+	return u, open, opts, new(setup).apply(opts)
+}
+
+// dial returns when ctx ends, even if open hangs. A result that comes too late is closed.
+func dial[T io.Closer](ctx context.Context, scheme string, open func() (T, error)) (T, error) {
+	type result struct {
+		opened T
+		err    error
+	}
+	results := make(chan result)
+	if ctx.Err() == nil {
+		go func() {
+			opened, err := open()
+			select {
+			case results <- result{opened, err}:
+			case <-ctx.Done():
+				if err == nil {
+					_ = opened.Close() // the caller has left
+				}
+			}
+		}()
+	}
+	var r result
+	select {
+	case r = <-results:
+	case <-ctx.Done():
+		r.err = ctx.Err()
+	}
+	if r.err != nil {
+		r.err = fmt.Errorf("open %s: %w", scheme, plain(r.err))
+	}
+	return r.opened, r.err
+}
