@@ -76,8 +76,8 @@ func List(ctx context.Context, l Locker, prefix string) iter.Seq2[Entry, error] 
 // The holder learns of it first: its next renewal, within a third of its TTL, ends its
 // Context with a [*LostError] that has CauseTaken. Others get the lock when the holder
 // releases it, or after Entry.Left at the latest. So there is no need to break the lock
-// of a dead holder: it ends by itself just as soon. A lock that was released stays until its
-// MinHold is over. Some stores end the holder's session instead: see their pages.
+// of a dead holder: it ends by itself just as soon. A released lock that only MinHold
+// keeps is freed. Some stores end the holder's session instead: see their pages.
 func Break(ctx context.Context, l Locker, e Entry) error {
 	o, s, err := inspector(ctx, l)
 	if err != nil {

@@ -14,6 +14,11 @@ type Check struct {
 	Name string
 	Rule string // the rule, in one sentence
 
+	// Cases identifies the field reports behind the check.
+	//
+	// Deprecated: Newer checks have none. Use Name and Rule.
+	Cases []string
+
 	phase phase
 	needs []string                       // abilities
 	not   func(g lock.Guarantees) string // returns why it does not apply, or ""
@@ -68,10 +73,10 @@ func Abilities() []string {
 func Checks() []Check { return slices.Clone(checks) }
 
 // The network checks begin first: they take longest, and others run meanwhile.
-var checks = slices.Concat(
+var checks = withCases(slices.Concat(
 	networkChecks, exclusionChecks, kindChecks, releaseChecks, trustChecks, ttlChecks, waitChecks, nameChecks, tokenChecks,
 	lifeChecks, inspectChecks, urlChecks, ctxChecks, processChecks, loadChecks, serverChecks,
-)
+))
 
 // Reasons for which a check does not apply.
 

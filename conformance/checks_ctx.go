@@ -70,7 +70,7 @@ func obeysCtx(ctx context.Context, t *T, what string, a *client, url string, sil
 		took := time.Since(began)
 		cancel()
 		if took > 300*time.Millisecond+ctxBound {
-			return fmt.Errorf("%s returned after %v with a ctx of 300ms, while %s (%w)", c.name, took, what, err)
+			return timingf("%s returned after %v with a ctx of 300ms, while %s (%w)", c.name, took, what, err)
 		}
 		if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, lock.ErrUnavailable) {
 			return fmt.Errorf("%s gave %w while %s; want ctx's error or ErrUnavailable", c.name, err, what)
@@ -101,7 +101,7 @@ func closeIsBounded(ctx context.Context, t *T) error {
 	began := time.Now()
 	err := t.await("Close while the network is silent", 9*time.Second, t.start(a.Close))
 	if took := time.Since(began); took > 5*time.Second+soon {
-		return fmt.Errorf("Close took %v while the network was silent", took)
+		return timingf("Close took %v while the network was silent", took)
 	}
 	t.wantIs("Close, which could not free a lock", err, lock.ErrUnavailable)
 	t.wantIs("Err after Close", h.Err(), lock.ErrClosed)

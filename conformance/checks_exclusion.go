@@ -120,7 +120,7 @@ func sameOwnerExcludes(ctx context.Context, t *T) error {
 				t.pause(time.Millisecond)
 				continue
 			}
-			t.must(err)
+			t.must(markTimeout(err))
 			if err := g.enter(); err != nil {
 				return fmt.Errorf("acquisitions with one owner label: %w", err)
 			}
@@ -160,7 +160,7 @@ func othersGetTheirTurn(ctx context.Context, t *T) error {
 			return err
 		})
 		if err != nil {
-			err = fmt.Errorf("another client, with four goroutines, kept the lock to itself: %w", err)
+			err = fmt.Errorf("another client, with four goroutines, kept the lock to itself: %w", markTimeout(err))
 			break
 		}
 	}
@@ -197,7 +197,7 @@ func fifo(ctx context.Context, t *T) error {
 		}
 		for want := range waiters {
 			if got := <-order; got != want {
-				return fmt.Errorf("waiter %d of %d got the lock when it was waiter %d's turn", got+1, waiters, want+1)
+				return timingf("waiter %d of %d got the lock when it was waiter %d's turn", got+1, waiters, want+1)
 			}
 		}
 	}

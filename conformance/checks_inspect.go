@@ -39,6 +39,11 @@ var inspectChecks = []Check{
 		Rule: "Break takes a lock away from the inspected holder, which learns of it before anybody else has the lock. Break never affects the next holder. After it, others get the lock when the holder releases it, whatever its MinHold is.",
 		run:  breaks,
 	},
+	{
+		Name: "break-ends-min-hold", needs: []string{needInspect, needBreak},
+		Rule: "Break frees a lock that was released, and that only its MinHold keeps.",
+		run:  breakEndsMinHold,
+	},
 }
 
 // inspect returns the lock's holders and waiters.
@@ -203,7 +208,7 @@ func inspectDisturbsNobody(_ context.Context, t *T) error {
 	for end := time.Now().Add(500 * time.Millisecond); time.Now().Before(end) || tried < 20; tried++ {
 		h, err := a.try(name)
 		if err != nil {
-			return fmt.Errorf("try %d of a free lock, while another asks who has it: %w", tried+1, err)
+			return fmt.Errorf("try %d of a free lock, while another asks who has it: %w", tried+1, markTimeout(err))
 		}
 		a.free(h)
 	}
@@ -212,6 +217,21 @@ func inspectDisturbsNobody(_ context.Context, t *T) error {
 		return err
 	}
 	t.logf("%d tries, while another client asked %d times", tried, asked)
+	return nil
+}
+
+func breakEndsMinHold(ctx context.Context, t *T) error {
+	a, b, name := t.open(), t.open(), t.name()
+	a.free(a.take(name, lock.MinHold(t.ttl(30*time.Second))))
+	b.mustBeHeld(name, "its MinHold is not over")
+	kept := b.inspect(name)
+	if len(kept) != 1 {
+		return fmt.Errorf("a lock that MinHold keeps has the entries %+v", kept)
+	}
+	if err := lock.Break(ctx, b.Locker, kept[0]); err != nil {
+		return fmt.Errorf("breaking a lock that MinHold keeps: %w", err)
+	}
+	b.mustBeFree(name, 2*soon, "it was released, and Break has ended its MinHold")
 	return nil
 }
 

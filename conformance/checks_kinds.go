@@ -202,7 +202,7 @@ func writerGetsItsTurn(ctx context.Context, t *T) error {
 			return err
 		})
 		if err != nil {
-			err = fmt.Errorf("a writer did not get the lock, while readers came all the time: %w", err)
+			err = fmt.Errorf("a writer did not get the lock, while readers came all the time: %w", markTimeout(err))
 			break
 		}
 	}

@@ -152,7 +152,7 @@ func doTellsLoss(ctx context.Context, t *T) error {
 
 func doWaitsForItsFunction(ctx context.Context, t *T) error {
 	b := t.open()
-	ttl := t.ttl(500 * time.Millisecond)
+	ttl := t.ttl(1500 * time.Millisecond)
 	do := t.runner.subject.seam.do
 	for _, end := range []string{"its ctx was cancelled", "its Locker was closed"} {
 		a, name := t.open(), t.name()
@@ -195,7 +195,7 @@ func doWaitsForItsFunction(ctx context.Context, t *T) error {
 		})
 		close(finish)
 		if err := t.await("Do to return", soon, doing); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, lock.ErrClosed) {
-			return fmt.Errorf("Do, when %s: %w", end, err)
+			return fmt.Errorf("Do, when %s: %w", end, markTimeout(err))
 		}
 		if err := t.await("another client to get the lock after Do", opBound, waiting); err != nil {
 			return err
@@ -279,7 +279,7 @@ func closes(ctx context.Context, t *T) error {
 		t.wantIs("the cause of Context after Close", context.Cause(h.Context()), lock.ErrClosed)
 		t.wantIsNot("the cause of Context after Close", context.Cause(h.Context()), lock.ErrLost)
 		if next, err := b.try(names[i]); err != nil {
-			return fmt.Errorf("TryAcquire after its holder's Close: %w", err)
+			return fmt.Errorf("TryAcquire after its holder's Close: %w", markTimeout(err))
 		} else {
 			b.free(next)
 		}

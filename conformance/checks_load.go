@@ -147,7 +147,7 @@ func manyHeldLocks(ctx context.Context, t *T) error {
 		}
 	}
 	if lost > 0 {
-		return fmt.Errorf("%d of %d held locks were lost, one of them: %w", lost, n, first)
+		return fmt.Errorf("%d of %d held locks were lost, one of them: %w", lost, n, markTimeout(first))
 	}
 	t.logf("%d held locks, at most %d goroutines more", n, most)
 	if most > n/2 {
@@ -184,7 +184,7 @@ func tryUnderWaiters(ctx context.Context, t *T) error {
 		free, err := c.try(other)
 		times = append(times, time.Since(began))
 		if err != nil {
-			return fmt.Errorf("TryAcquire of a free lock while many wait for another: %w", err)
+			return fmt.Errorf("TryAcquire of a free lock while many wait for another: %w", markTimeout(err))
 		}
 		c.free(free)
 	}
@@ -192,7 +192,7 @@ func tryUnderWaiters(ctx context.Context, t *T) error {
 	median, worst := times[len(times)/2], times[len(times)-1]
 	t.logf("median %v, longest %v", median.Round(time.Microsecond), worst.Round(time.Microsecond))
 	if median > 100*time.Millisecond || worst > 2*time.Second {
-		return fmt.Errorf("TryAcquire with many waiters took %v at the median and %v at most", median, worst)
+		return timingf("TryAcquire with many waiters took %v at the median and %v at most", median, worst)
 	}
 	cancel()
 	holder.free(h)

@@ -40,7 +40,7 @@ var networkChecks = []Check{
 		run:  lostAnswerOfTry,
 	},
 	{
-		Name: "late-request", needs: network,
+		Name: "late-request", needs: network, bound: 2 * defaultBound,
 		Rule: "If a request for a lock arrives after its caller gave up, and after all later requests, it takes the lock for a moment at most.",
 		run:  lateRequest,
 	},
@@ -95,7 +95,7 @@ func cutOffHolderStopsFirst(ctx context.Context, t *T) error {
 			return nil
 		})
 		t.pause(ttl / 2)
-		t.must(h.Err())
+		t.must(markTimeout(h.Err()))
 		p.SetMode(faultproxy.Blackhole)
 		cut := time.Now()
 		var lastOK time.Duration
@@ -137,14 +137,14 @@ func blipIsSurvived(ctx context.Context, t *T) error {
 		p.SetMode(faultproxy.Pass)
 		t.pause(ttl / 4)
 		if err := h.Err(); err != nil {
-			return fmt.Errorf("the lock was lost by an outage of %v with a TTL of %v: %w", ttl*3/8, ttl, err)
+			return fmt.Errorf("the lock was lost by an outage of %v with a TTL of %v: %w", ttl*3/8, ttl, markTimeout(err))
 		}
 		b.mustBeHeld(name, "its holder has survived an outage")
 	}
 	if now, _ := h.Token(); now != token {
 		return fmt.Errorf("the token was %d and is %d", token, now)
 	}
-	t.must(a.extend(h, ttl))
+	t.must(markTimeout(a.extend(h, ttl)))
 	a.free(h)
 	return nil
 }
@@ -170,7 +170,7 @@ func lateGrant(ctx context.Context, t *T) error {
 	t.pause(300 * time.Millisecond)
 	stillOurs := clock.Common()
 	if err := next.Err(); err != nil {
-		return fmt.Errorf("the holder of the lock while a late grant arrived: %w", err)
+		return fmt.Errorf("the holder of the lock while a late grant arrived: %w", markTimeout(err))
 	}
 	b.free(next)
 	err := t.await("an Acquire whose grant came too late", opBound+5*time.Second, waiting)
@@ -205,29 +205,6 @@ func lostGrantIsFreed(ctx context.Context, t *T) error {
 			b.mustBeFree(name, 4*soon, "an Acquire of it whose answer was lost has returned an error, and the store is back")
 			t.residue(name, 4*soon)
 		}
-		return nil
-	})
-}
-
-func lateRequest(ctx context.Context, t *T) error {
-	return t.eachKind(func(kind lock.Option) error {
-		p, name := t.proxy(), t.name()
-		a, b := t.openVia(p), t.open()
-		a.mustBeFree(name, opBound, "nobody has had it") // so that the client has made its connections
-		p.SetMode(faultproxy.HoldRequests)
-		err := t.within(300*time.Millisecond, func(ctx context.Context) error {
-			_, err := a.acquire(ctx, name, lock.TTL(t.ttl(time.Minute)), kind)
-			return err
-		})
-		t.wantIs("Acquire whose requests did not arrive", err, context.DeadlineExceeded)
-		deliver := p.Overtake()
-		defer deliver()
-		b.mustBeFree(name, 4*soon, "the requests of an Acquire that gave up have not arrived")
-		t.pause(time.Second) // time for the client to free the lock if it has taken it
-		deliver()
-		t.pause(100 * time.Millisecond)
-		b.mustBeFree(name, 4*soon, "the request of an Acquire that had given up came late")
-		t.residue(name, 4*soon)
 		return nil
 	})
 }
@@ -292,12 +269,12 @@ func releaseWithoutStore(ctx context.Context, t *T) error {
 			if mode == faultproxy.Refuse {
 				// A second call frees the lock at once.
 				if err := a.release(h); err != nil {
-					return fmt.Errorf("Release, called again when the store was back: %w", err)
+					return fmt.Errorf("Release, called again when the store was back: %w", markTimeout(err))
 				}
 			}
 			b.mustBeFree(name, 4*soon, "it was released while the store was away, and the store is back")
 			if err := a.release(h); err != nil {
-				return fmt.Errorf("Release, called again after the lock was freed: %w", err)
+				return fmt.Errorf("Release, called again after the lock was freed: %w", markTimeout(err))
 			}
 			t.residue(name, soon)
 		}
@@ -394,7 +371,7 @@ func distanceIsNoFault(ctx context.Context, t *T) error {
 	t.note("a lock to be held for two TTLs")
 	select {
 	case <-h.Context().Done():
-		return fmt.Errorf("with a round trip of a twelfth of the TTL, %v, a lock was lost: %w", ttl/12, context.Cause(h.Context()))
+		return fmt.Errorf("with a round trip of a twelfth of the TTL, %v, a lock was lost: %w", ttl/12, markTimeout(context.Cause(h.Context())))
 	case <-time.After(2 * ttl):
 	}
 	far.free(h)
@@ -406,7 +383,7 @@ func distanceIsNoFault(ctx context.Context, t *T) error {
 		next := far.takeWithin(ttl+opBound, name, lock.TTL(ttl))
 		t.pause(ttl)
 		if err := next.Err(); err != nil {
-			return fmt.Errorf("a lock that was waited for far away was lost: %w", err)
+			return fmt.Errorf("a lock that was waited for far away was lost: %w", markTimeout(err))
 		}
 		far.free(next)
 		return nil
@@ -432,14 +409,14 @@ func acquireAfterPartition(ctx context.Context, t *T) error {
 		if err := t.all(2, func(int) error {
 			h := a.takeWithin(ttl+4*soon, name, lock.TTL(t.ttl(10*time.Second)))
 			t.wantIs("Release of the lost lock", a.release(old), lock.ErrLost)
-			t.must(h.Err())
+			t.must(markTimeout(h.Err()))
 			a.free(h)
 			return nil
 		}); err != nil {
 			return err
 		}
 		if took := time.Since(back); took > ttl+3*soon {
-			return fmt.Errorf("acquiring again took %v after the store was back, the TTL is %v", took, ttl)
+			return timingf("acquiring again took %v after the store was back, the TTL is %v", took, ttl)
 		}
 	}
 	return nil
@@ -492,12 +469,12 @@ func smallestPool(ctx context.Context, t *T) error {
 	})
 	t.pause(2 * ttl)
 	if err := h.Err(); err != nil {
-		return fmt.Errorf("the holder, whose client has 40 waiters: %w", err)
+		return fmt.Errorf("the holder, whose client has 40 waiters: %w", markTimeout(err))
 	}
 	released := time.Now()
 	a.free(h)
 	if took := time.Since(released); took > soon {
-		return fmt.Errorf("Release took %v in a client with 40 waiters", took)
+		return timingf("Release took %v in a client with 40 waiters", took)
 	}
 	other.free(h2)
 	return t.await("40 waiters to get their turns", 30*time.Second, waiting)

@@ -120,7 +120,7 @@ func stoppedHolder(ctx context.Context, t *T) error {
 			return fmt.Errorf("Err said nil %v after another had got the lock: %w", r.LastOK-granted, errTwo)
 		}
 		if late := r.Ended - continued; late > soon {
-			return fmt.Errorf("Context ended %v after the holder went on", late)
+			return timingf("Context ended %v after the holder went on", late)
 		}
 		for _, op := range []string{"state", "extend", "release"} {
 			_, err := holder.do(order{Op: op, As: "h", TTL: ttl})
@@ -182,7 +182,7 @@ func crashFrees(ctx context.Context, t *T) error {
 		h := c.takeWithin(bound+2*soon, name, opts...)
 		took := time.Since(killed)
 		if took > bound {
-			return fmt.Errorf("the lock of a process that was killed was free after %v, the bound is %v", took, bound)
+			return timingf("the lock of a process that was killed was free after %v, the bound is %v", took, bound)
 		}
 		if token, ok := h.Token(); ok && int64(token) <= r.Token {
 			return fmt.Errorf("the holder that was killed had token %d, the next one %d", r.Token, token)
@@ -214,7 +214,7 @@ func crashInTheMidst(ctx context.Context, t *T) error {
 		other.Kill()
 		h := c.takeWithin(ttl+2*soon, name)
 		if took := time.Since(killed); took > ttl+soon {
-			return fmt.Errorf("a process that was killed in the midst of its cycles blocked others for %v, the TTL is %v", took, ttl)
+			return timingf("a process that was killed in the midst of its cycles blocked others for %v, the TTL is %v", took, ttl)
 		}
 		c.free(h)
 		t.residue(name, soon)

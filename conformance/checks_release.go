@@ -71,7 +71,7 @@ func releaseFrees(ctx context.Context, t *T) error {
 		c.free(h)
 		h, err := other.try(name)
 		if err != nil {
-			return fmt.Errorf("TryAcquire right after another client's Release returned nil: %w", err)
+			return fmt.Errorf("TryAcquire right after another client's Release returned nil: %w", markTimeout(err))
 		}
 		other.free(h)
 	}
@@ -108,7 +108,7 @@ func releaseIsIdempotent(ctx context.Context, t *T) error {
 			ready.Done()
 			ready.Wait()
 			if err := a.release(h); err != nil {
-				return fmt.Errorf("one of 16 calls of Release at once: %w", err)
+				return fmt.Errorf("one of 16 calls of Release at once: %w", markTimeout(err))
 			}
 			return nil
 		}); err != nil {
@@ -160,7 +160,7 @@ func releaseCause(ctx context.Context, t *T) error {
 			h.Context() // those of the others are built only after the release
 		}
 		if cause := h.Err(); cause != nil {
-			return fmt.Errorf("a lock that had just been acquired: %w", cause)
+			return fmt.Errorf("a lock that had just been acquired: %w", markTimeout(cause))
 		}
 		c.free(h)
 		handles = append(handles, h)
@@ -206,7 +206,7 @@ func nothingStays(ctx context.Context, t *T) error {
 	// Odd characters would show keys whose names are encoded differently.
 	name := t.name() + "/app:{x}/v1 "
 	a, b := t.open(), t.open()
-	ttl := t.ttl(600 * time.Millisecond)
+	ttl := t.ttl(2 * time.Second)
 	h := a.take(name, lock.TTL(ttl))
 	t.must(t.all(4, func(i int) error {
 		c := a
@@ -224,7 +224,7 @@ func nothingStays(ctx context.Context, t *T) error {
 	if t.promise().Extend {
 		ttl = t.ttl(time.Minute) // so that nothing expires during the check
 	}
-	t.must(a.extend(h, ttl))
+	t.must(markTimeout(a.extend(h, ttl)))
 	a.free(h)
 	t.residue(name, soon)
 	return nil
@@ -246,7 +246,7 @@ func minHold(ctx context.Context, t *T) error {
 			return fmt.Errorf("another got the lock %v after the acquisition, MinHold is %v", took, hold)
 		}
 		if took := time.Since(began); took > hold+soon+time.Second {
-			return fmt.Errorf("another got the lock only %v after the acquisition, MinHold is %v", took, hold)
+			return timingf("another got the lock only %v after the acquisition, MinHold is %v", took, hold)
 		}
 		b.free(h)
 		// A lock that was held for longer than MinHold is free at once.

@@ -78,7 +78,7 @@ func shortPause(ctx context.Context, t *T) error {
 		t.must(t.runner.server.Resume())
 		t.pause(ttl / 4)
 		if err := h.Err(); err != nil {
-			return fmt.Errorf("the lock was lost while the server hung for %v with a TTL of %v: %w", ttl*3/8, ttl, err)
+			return fmt.Errorf("the lock was lost while the server hung for %v with a TTL of %v: %w", ttl*3/8, ttl, markTimeout(err))
 		}
 	}
 	c.free(h)

@@ -119,7 +119,7 @@ func tokenStays(ctx context.Context, t *T) error {
 	h := c.take(name, lock.WithToken(), lock.TTL(ttl))
 	want := t.token(h)
 	for end := time.Now().Add(2 * ttl); time.Now().Before(end); t.pause(ttl / 5) {
-		t.must(c.extend(h, ttl))
+		t.must(markTimeout(c.extend(h, ttl)))
 		if now := t.token(h); now != want {
 			return fmt.Errorf("the token was %d and is %d", want, now)
 		}

@@ -67,7 +67,7 @@ func renewalKeeps(ctx context.Context, t *T) error {
 			b.mustBeHeldBy(h, "its holder renews it")
 		}
 		if err := h.Context().Err(); err != nil {
-			return fmt.Errorf("Context ended while the lock was held: %w", context.Cause(h.Context()))
+			return fmt.Errorf("Context ended while the lock was held: %w", markTimeout(context.Cause(h.Context())))
 		}
 		a.free(h)
 		return nil
@@ -100,7 +100,7 @@ func expiryIsToldFirst(ctx context.Context, t *T) error {
 			t.pause(time.Millisecond)
 		}
 		if took := time.Since(began); took > ttl+soon {
-			return fmt.Errorf("Err said nil for %v, the TTL is %v", took, ttl)
+			return timingf("Err said nil for %v, the TTL is %v", took, ttl)
 		}
 		t.wantLost(t.lossOf(h, soon, "the Context of a lock without renewal to end"), name, lock.CauseExpired)
 		if t.promise().Ends != lock.EndsClock {
@@ -154,13 +154,13 @@ func acquireAfterTheft(ctx context.Context, t *T) error {
 	t.lossOf(old, ttl/3+soon, "the holder to hear that its entry was taken away")
 	h := a.take(name, lock.TTL(ttl)) // without a Release of the old one
 	if err := h.Err(); err != nil {
-		return fmt.Errorf("the lock that was acquired after the loss: %w", err)
+		return fmt.Errorf("the lock that was acquired after the loss: %w", markTimeout(err))
 	}
 	t.wantIs("Release of the lost lock", a.release(old), lock.ErrLost)
-	b.mustBeHeld(name, "it was acquired again")
+	b.mustBeHeldBy(h, "it was acquired again")
 	t.pause(ttl)
 	if err := h.Err(); err != nil {
-		return fmt.Errorf("the lock that was acquired after the loss: %w", err)
+		return fmt.Errorf("the lock that was acquired after the loss: %w", markTimeout(err))
 	}
 	a.free(h)
 	// Another goroutine of the client can have it too.
@@ -188,7 +188,7 @@ func extendAfterExpiry(ctx context.Context, t *T) error {
 		}
 		next, err := b.try(name)
 		if err != nil {
-			return fmt.Errorf("after Extend of a lock that had run out: %w", err)
+			return fmt.Errorf("after Extend of a lock that had run out: %w", markTimeout(err))
 		}
 		old, had := h.Token()
 		if token, has := next.Token(); had && has && token <= old {
@@ -217,7 +217,7 @@ func extend(ctx context.Context, t *T) error {
 	if !g.Extend {
 		t.wantIs("Extend to another TTL", a.extend(h, h.TTL()+time.Second), lock.ErrUnsupported)
 		if err := a.extend(h, h.TTL()); err != nil {
-			return fmt.Errorf("Extend with the same TTL: %w", err)
+			return fmt.Errorf("Extend with the same TTL: %w", markTimeout(err))
 		}
 		a.free(h)
 		return nil
@@ -225,7 +225,7 @@ func extend(ctx context.Context, t *T) error {
 	longer := 3 * ttl
 	began := time.Now()
 	if err := a.extend(h, longer); err != nil {
-		return fmt.Errorf("Extend of a held lock: %w", err)
+		return fmt.Errorf("Extend of a held lock: %w", markTimeout(err))
 	}
 	if h.TTL() != longer {
 		return fmt.Errorf("TTL is %v after Extend by %v", h.TTL(), longer)
@@ -237,22 +237,22 @@ func extend(ctx context.Context, t *T) error {
 		return fmt.Errorf("the token was %d and is %d after Extend", token, now)
 	}
 	for time.Since(began) < ttl+ttl/2 {
-		b.mustBeHeld(name, fmt.Sprintf("it was extended by %v, %v ago", longer, time.Since(began)))
+		b.mustBeHeldBy(h, fmt.Sprintf("it was extended by %v, %v ago", longer, time.Since(began)))
 		t.pause(ttl / 10)
 	}
 	if err := h.Err(); err != nil {
-		return fmt.Errorf("%v after Extend by %v: %w", time.Since(began), longer, err)
+		return fmt.Errorf("%v after Extend by %v: %w", time.Since(began), longer, markTimeout(err))
 	}
 	// A shorter TTL does not shorten the time that was already confirmed.
 	before := h.Deadline()
 	if err := a.extend(h, ttl); err != nil {
-		return fmt.Errorf("Extend by a shorter TTL: %w", err)
+		return fmt.Errorf("Extend by a shorter TTL: %w", markTimeout(err))
 	}
 	if d := h.Deadline(); d.Before(before.Add(-50*time.Millisecond)) || d.After(time.Now().Add(longer)) {
 		return fmt.Errorf("Deadline moved by %v at Extend by a shorter TTL", d.Sub(before))
 	}
 	if g.Ends == lock.EndsClock {
-		b.mustBeHeld(name, "a shorter TTL does not end what was confirmed")
+		b.mustBeHeldBy(h, "a shorter TTL does not end what was confirmed")
 		b.mustBeFree(name, longer+soon, "no Extend followed")
 		return nil
 	}
@@ -306,7 +306,7 @@ func grace(ctx context.Context, t *T) error {
 	}
 	a.free(h)
 	if h, err := b.try(name); err != nil {
-		return fmt.Errorf("TryAcquire after a release with Grace: %w", err)
+		return fmt.Errorf("TryAcquire after a release with Grace: %w", markTimeout(err))
 	} else {
 		b.free(h)
 	}
@@ -342,7 +342,7 @@ func handlesAreConcurrent(ctx context.Context, t *T) error {
 					switch k % 5 {
 					case 0:
 						if err := c.extend(h, ttl); err != nil && !errors.Is(err, lock.ErrReleased) {
-							return fmt.Errorf("Extend beside Release: %w", err)
+							return fmt.Errorf("Extend beside Release: %w", markTimeout(err))
 						}
 					case 1:
 						if now, _ := h.Token(); now != token {

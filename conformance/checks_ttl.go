@@ -62,7 +62,7 @@ func ttlIsKept(ctx context.Context, t *T) error {
 			return fmt.Errorf("with TTL %v another got the lock after %v", ttl, took)
 		}
 		if took > effective+soon {
-			return fmt.Errorf("with TTL %v (effective %v) another got the lock only after %v", ttl, effective, took)
+			return timingf("with TTL %v (effective %v) another got the lock only after %v", ttl, effective, took)
 		}
 		return nil
 	})
@@ -140,7 +140,7 @@ func shortestTTL(ctx context.Context, t *T) error {
 		return fmt.Errorf("%d renewals in %v with TTL %v", n, time.Since(began), ttl)
 	}
 	if n := renewals.n.Load(); n == 0 {
-		return fmt.Errorf("no renewal in %v with TTL %v", time.Since(began), ttl)
+		return timingf("no renewal in %v with TTL %v", time.Since(began), ttl)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/clock"
 )
 
@@ -43,6 +44,11 @@ var waitChecks = []Check{
 		Name: "release-wakes",
 		Rule: "A released lock soon reaches a waiter, whatever the TTL.",
 		run:  releaseWakes,
+	},
+	{
+		Name: "waited-lock-has-full-ttl", not: onlyClock,
+		Rule: "When Acquire returns a lock that it waited for, the store has confirmed the full TTL: a short outage right then does not lose it.",
+		run:  waitedLockHasFullTTL,
 	},
 	{
 		Name: "no-lost-wakeup",
@@ -142,7 +148,7 @@ func ctxEndsWait(ctx context.Context, t *T) error {
 		t.wantIs("Acquire whose ctx was cancelled", err, context.Canceled, lock.ErrHeld)
 		t.wantIsNot("Acquire whose ctx was cancelled", err, context.DeadlineExceeded, lock.ErrUnavailable)
 		if took := time.Since(cancelled); took > time.Second {
-			return fmt.Errorf("Acquire returned %v after its ctx was cancelled", took)
+			return timingf("Acquire returned %v after its ctx was cancelled", took)
 		}
 	}
 	a.free(h)
@@ -245,9 +251,45 @@ func releaseWakes(ctx context.Context, t *T) error {
 	holder.free(h)
 	t.logf("longest hand-off %v", worst.Round(time.Microsecond))
 	if worst > soon {
-		return fmt.Errorf("a released lock reached its waiter after %v", worst)
+		return timingf("a released lock reached its waiter after %v", worst)
 	}
 	return nil
+}
+
+func waitedLockHasFullTTL(_ context.Context, t *T) error {
+	a, ttl := t.open(), t.ttl(lock.DefaultTTL)
+	return t.eachKind(func(kind lock.Option) error {
+		b, p := t.openMaybeVia()
+		name := t.name()
+		h := a.take(name, lock.TTL(ttl))
+		queued := b.answersWithin(name)
+		var next handle
+		var deadline time.Time
+		waiting := t.start(func() error {
+			next = b.takeWithin(queued+opBound, name, lock.TTL(ttl), kind)
+			deadline = next.Deadline()
+			if p != nil {
+				p.SetMode(faultproxy.HoldRequests) // no renewal can make up for a short lease
+			}
+			return nil
+		})
+		t.pause(queued)
+		released := time.Now()
+		a.free(h)
+		t.must(t.await("a waiter to get the lock that was released", 2*opBound, waiting))
+		// A quarter allows for the margin, and for a session that was renewed shortly before.
+		if left := deadline.Sub(released); left < ttl*3/4 {
+			return fmt.Errorf("a lock that was waited for has a lease of %v, the TTL is %v", left, ttl)
+		}
+		if p != nil {
+			for end := time.Now().Add(ttl / 10); time.Now().Before(end); t.pause(ttl / 100) {
+				a.mustBeHeldBy(next, "a waiter has just got it")
+			}
+			p.SetMode(faultproxy.Pass)
+		}
+		b.freeOnceUp(next)
+		return nil
+	})
 }
 
 func noLostWakeup(ctx context.Context, t *T) error {
@@ -278,7 +320,7 @@ func noLostWakeup(ctx context.Context, t *T) error {
 	gap := time.Duration(worst.Load())
 	t.logf("%d cycles, longest gap %v", cycles.Load(), gap.Round(time.Microsecond))
 	if err == nil && gap > soon {
-		err = fmt.Errorf("the lock was free for %v while others waited for it", gap)
+		err = timingf("the lock was free for %v while others waited for it", gap)
 	}
 	return err
 }
@@ -290,7 +332,7 @@ func expiryWakes(ctx context.Context, t *T) error {
 	a.take(name, lock.TTL(ttl), lock.NoRenew())
 	h := b.takeWithin(ttl+2*soon, name)
 	if took := time.Since(began); took > ttl+soon {
-		return fmt.Errorf("a lock of TTL %v reached its waiter after %v", ttl, took)
+		return timingf("a lock of TTL %v reached its waiter after %v", ttl, took)
 	}
 	b.free(h)
 	return nil

@@ -132,7 +132,7 @@ func (c *process) answer(bound time.Duration, what string) (reply, error) {
 		}
 		return r, nil
 	case <-timer.C:
-		return reply{}, fmt.Errorf("waited %v for %s", bound, what)
+		return reply{}, timingf("waited %v for %s", bound, what)
 	}
 }
 

@@ -107,9 +107,9 @@ func (c *client) takeWithin(bound time.Duration, name string, opts ...lock.Optio
 	h, err := c.acquire(ctx, name, opts...)
 	switch {
 	case err != nil && c.t.ctx.Err() != nil: // perhaps not the lock's fault: earlier steps may have been slow
-		c.t.fail("the check's time was over while it acquired: %w", err)
+		c.t.fail("the check's time was over while it acquired: %w", markTimeout(err))
 	case err != nil:
-		c.t.fail("acquiring within %v: %w", bound, err)
+		c.t.fail("acquiring within %v: %w", bound, markTimeout(err))
 	}
 	return h
 }
@@ -120,7 +120,7 @@ func (c *client) free(h handle) {
 	defer cancel()
 	c.t.note("Release")
 	if err := h.Release(ctx); err != nil {
-		c.t.fail("releasing a held lock: %w", err)
+		c.t.fail("releasing a held lock: %w", markTimeout(err))
 	}
 }
 
@@ -128,7 +128,7 @@ func (c *client) free(h handle) {
 // ready.
 func (c *client) freeOnceUp(h handle) {
 	if err := c.onceUp(func() error { return c.release(h) }); err != nil {
-		c.t.fail("releasing a held lock when the server was back: %w", err)
+		c.t.fail("releasing a held lock when the server was back: %w", markTimeout(err))
 	}
 }
 
@@ -166,7 +166,7 @@ func (c *client) mustBeHeld(name, why string) {
 		c.t.fail("TryAcquire got the lock, although %s", why)
 	}
 	if !errors.Is(err, lock.ErrHeld) {
-		c.t.fail("TryAcquire: %w; want ErrHeld, since %s", err, why)
+		c.t.fail("TryAcquire: %w; want ErrHeld, since %s", markTimeout(err), why)
 	}
 	if errors.Is(err, lock.ErrUnavailable) {
 		c.t.fail("TryAcquire: %w is ErrHeld and ErrUnavailable at once", err)
@@ -191,11 +191,11 @@ func (c *client) mustBeHeldBy(h handle, why string) {
 		c.t.fail("TryAcquire got the lock, although %s: %w", why, errTwo)
 	case err == nil:
 		_ = c.release(other)
-		c.t.fail("TryAcquire got the lock, although %s, who says: %w", why, lost)
+		c.t.fail("TryAcquire got the lock, although %s, who says: %w", why, markTimeout(lost))
 	case !errors.Is(err, lock.ErrHeld):
-		c.t.fail("TryAcquire: %w; want ErrHeld, since %s", err, why)
+		c.t.fail("TryAcquire: %w; want ErrHeld, since %s", markTimeout(err), why)
 	case lost != nil:
-		c.t.fail("the lock was lost, although %s: %w", why, lost)
+		c.t.fail("the lock was lost, although %s: %w", why, markTimeout(lost))
 	}
 }
 
@@ -205,7 +205,7 @@ func (c *client) mustBeFree(name string, within time.Duration, why string) {
 	defer cancel()
 	h, err := c.acquire(ctx, name)
 	if err != nil {
-		c.t.fail("the lock was not to be had within %v, although %s: %w", within, why, err)
+		c.t.fail("the lock was not to be had within %v, although %s: %w", within, why, markTimeout(err))
 	}
 	c.free(h)
 }
@@ -219,7 +219,7 @@ func (t *T) lossOf(h handle, bound time.Duration, what string) error {
 	case <-h.Context().Done():
 		return context.Cause(h.Context())
 	case <-timer.C:
-		t.fail("waited %v for %s: Context has not ended, Err says %v", bound, what, h.Err())
+		t.must(timingf("waited %v for %s: Context has not ended, Err says %v", bound, what, h.Err()))
 		return nil
 	}
 }
@@ -241,7 +241,7 @@ func (t *T) wantLost(cause error, name string, causes ...lock.LossCause) {
 		return
 	}
 	if len(causes) > 0 {
-		t.fail("the cause of the loss is %v (%w), want one of %v", lost.Cause, cause, causes)
+		t.fail("the cause of the loss is %v (%w), want one of %v", lost.Cause, markTimeout(cause), causes)
 	}
 }
 
@@ -252,7 +252,7 @@ func (t *T) wantIs(what string, err error, targets ...error) {
 	}
 	for _, target := range targets {
 		if !errors.Is(err, target) {
-			t.fail("%s gave %w; want %v", what, err, fmt.Sprint(targets))
+			t.fail("%s gave %w; want %v", what, markTimeout(err), fmt.Sprint(targets))
 		}
 	}
 }

@@ -15,6 +15,9 @@
 // the server only in Start, and never before Run. Network faults come from a proxy that
 // the suite puts before the server.
 //
+// A check is retried only if an assertion that is marked as timing failed while the process
+// measurably stalled; the log says so. Any other failure, such as two holders, is final.
+//
 // # What is left out
 //
 // Checks that do not fit the store's Guarantees are skipped: if no clock ends its locks,

@@ -3,6 +3,7 @@ package conformance
 import (
 	"context"
 	"errors"
+	"testing"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -44,6 +45,14 @@ func PerformWithin(ctx context.Context, s Subject, name string, bound time.Durat
 		}
 	}
 	return errors.New("no such check")
+}
+
+// MeasureStalls returns a function that tells the longest stall since a moment of the test.
+func MeasureStalls(t *testing.T) func(since time.Time) time.Duration {
+	m := new(stallMeter)
+	m.start()
+	t.Cleanup(m.stop)
+	return m.since
 }
 
 // Excused reports whether a check that ends with err is run again on a machine that stood still.

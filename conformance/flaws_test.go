@@ -60,6 +60,8 @@ func (s *flawedInspector) Revoke(ctx context.Context, e driver.Entry) error {
 		if all, err := s.Inspector.Inspect(ctx, e.Name); err == nil && len(all) > 0 {
 			e = all[0]
 		}
+	case "leaves MinHold alone":
+		return nil
 	case "frees what is broken":
 		s.locks.Do(ctx, []*driver.Claim{{Op: driver.Free, Name: e.Name, ID: e.ID}})
 		return nil
@@ -186,6 +188,13 @@ func (s *flawedStore) take(ctx context.Context, c *driver.Claim) {
 	case again && s.flaw == "keeps a lost lock in its books":
 		c.Answer = driver.Answer{State: driver.Held, Holder: "this client"}
 		return
+	}
+
+	if s.flaw == "reads first, and takes late requests" {
+		if _, err := s.Store.(*storeClient).ask(ctx, question{Op: "ping"}); err != nil {
+			c.Err = err
+			return
+		}
 	}
 
 	s.Store.Do(ctx, []*driver.Claim{c})

@@ -113,7 +113,10 @@ var mutants = []mutant{
 	{"counts its holders for their numbers", broken, map[string]string{"slots-have-numbers": "two holders have the slot"}},
 	{"gives numbers that it has not", broken, map[string]string{"slots-have-numbers": "one of 3 slots has the number"}},
 	{"keeps the places of dead readers", broken, map[string]string{"crash-frees-its-place": "context deadline exceeded"}},
+	{"gives a waiter a short lease", broken, map[string]string{"waited-lock-has-full-ttl": "two holders"}},
 	// Clients.
+	{"leaves MinHold alone", brokenMemory, map[string]string{"break-ends-min-hold": "was not to be had"}},
+	{"reads first, and takes late requests", broken, map[string]string{"late-request": "came late"}},
 	{"is re-entrant in a client", broken, map[string]string{"goroutines-exclude": "another goroutine of the same client"}},
 	{"grants a held lock at times", broken, map[string]string{"clients-exclude": "holders at once"}},
 	{"never wakes a waiter", broken, map[string]string{"release-wakes": "", "no-lost-wakeup": "", "expiry-wakes": "", "others-get-their-turn": ""}},
@@ -217,13 +220,14 @@ func TestEveryCheckHasAMutant(t *testing.T) {
 	}
 }
 
-// TestMutants: each mutant is found by the checks that it names.
-func TestMutants(t *testing.T) {
+// TestMutants_Long: each mutant is found by the checks that it names.
+func TestMutants_Long(t *testing.T) {
 	t.Cleanup(func() { close(over) })
 	alone := make(map[string]bool)
 	for _, c := range conformance.Checks() {
 		alone[c.Name] = c.Alone()
 	}
+	stalled := conformance.MeasureStalls(t)
 	slots := make(chan struct{}, 14) // they hardly use a processor
 	for _, phase := range []string{"together", "alone"} {
 		t.Run(phase, func(t *testing.T) {
@@ -241,10 +245,12 @@ func TestMutants(t *testing.T) {
 							defer func() { <-slots }()
 							began := time.Now()
 							var err error
-							for range 3 { // a busy machine can hide what is a matter of time
-								if err = m.check(t.Context(), check); err != nil && want.MatchString(err.Error()) {
+							for range 3 { // a timing assertion: a stall can hide the moment in which a flaw shows
+								start := time.Now()
+								if err = m.check(t.Context(), check); err != nil && want.MatchString(err.Error()) || stalled(start) == 0 {
 									break
 								}
+								t.Logf("timing assertion retried after a stall of %v: %v", stalled(start), err)
 							}
 							took = time.Since(began)
 							found <- err
@@ -273,6 +279,8 @@ func TestNoExcuse(t *testing.T) {
 	for flaw, check := range map[string]string{
 		"lets readers in beside a writer": "readers-and-writers", "has a slot too many": "slots-under-load",
 		"expires early": "expiry-is-told-first", "trusts from the answer": "late-grant", "gives each holder the same token": "tokens-grow",
+		"keeps its tokens in the entry": "tokens-grow-after-theft", "gives falling tokens": "token-stays", "cuts its tokens": "stale-writer",
+		"is re-entrant by owner": "same-owner-excludes", "forgets locks in a crash": "locks-survive-restart",
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			t.Parallel()

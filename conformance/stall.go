@@ -1,7 +1,6 @@
 package conformance
 
 import (
-	"strings"
 	"sync"
 	"time"
 )
@@ -61,9 +60,8 @@ func (m *stallMeter) since(began time.Time) time.Duration {
 	return longest
 }
 
-// excuses reports whether a check may have failed because the machine stood still: locks
-// with a short TTL expire then, and everything else is late.
+// excuses reports whether a check may run again: only timing assertions failed, and the
+// process stalled meanwhile.
 func (m *stallMeter) excuses(err error, began time.Time) bool {
-	// Compare the text, since the error may come from a child process.
-	return err != nil && !strings.Contains(err.Error(), errTwo.Error()) && !strings.Contains(err.Error(), errFalls.Error()) && m.since(began) > 0
+	return onlyTiming(err) && m.since(began) > 0
 }

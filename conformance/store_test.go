@@ -31,6 +31,7 @@ type store struct {
 	users   map[string]string      // their passwords
 	voids   map[string]bool        // IDs that were released: their late requests take nothing
 	queues  map[string][]string    // only with a flaw
+	waited  map[string]bool        // IDs that found the lock held
 	last    int64                  // token
 	slots   int                    // only with a flaw
 	owner   string                 // of the last grant
@@ -69,7 +70,7 @@ type answerLine struct {
 func startStore(flaw string) (*conformance.Server, error) {
 	s := &store{
 		flaw: flaw, addr: "127.0.0.1:0", entries: make(map[string][]*storeEntry), next: make(map[string]*storeEntry), voids: make(map[string]bool), users: make(map[string]string),
-		queues: make(map[string][]string), conns: make(map[net.Conn]bool),
+		queues: make(map[string][]string), conns: make(map[net.Conn]bool), waited: make(map[string]bool),
 	}
 	if err := s.start(); err != nil {
 		return nil, err
@@ -353,9 +354,10 @@ func (s *store) acquire(q question, key string, e *storeEntry) answerLine {
 		}
 	}
 	switch {
-	case s.voids[q.ID] && s.flaw != "takes late requests" && (q.Others == 0 || s.flaw != "takes late requests of readers"):
+	case s.voids[q.ID] && !strings.HasSuffix(s.flaw, "takes late requests") && (q.Others == 0 || s.flaw != "takes late requests of readers"):
 		return answerLine{Outcome: "lost"}
 	case e != nil && !mine:
+		s.waited[q.ID] = true
 		return answerLine{Outcome: "held", Owner: e.owner, Left: time.Until(e.until)}
 	case mine && e.id == q.ID:
 		e.until = time.Now().Add(s.ttl(q.TTL))
@@ -382,6 +384,9 @@ func (s *store) grant(q question, key string) answerLine {
 	e := &storeEntry{id: q.ID, owner: s.owner, token: s.last, until: time.Now().Add(s.ttl(q.TTL)), ttl: q.TTL, others: q.Others}
 	if q.Others > 0 && s.flaw == "keeps the places of dead readers" {
 		e.until = e.until.Add(time.Hour)
+	}
+	if s.waited[q.ID] && s.flaw == "gives a waiter a short lease" {
+		e.until = time.Now().Add(time.Second)
 	}
 	s.leave(q, key)
 	if slot.Is(q.Others) {

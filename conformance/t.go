@@ -171,7 +171,7 @@ func (t *T) until(what string, bound time.Duration, cond func() bool) {
 	t.note("%s", what)
 	for deadline := time.Now().Add(bound); !cond(); t.pause(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.fail("waited %v for %s", bound, what)
+			t.must(timingf("waited %v for %s", bound, what))
 		}
 	}
 }
@@ -183,7 +183,7 @@ func (t *T) pause(d time.Duration) {
 	select {
 	case <-timer.C:
 	case <-t.ctx.Done():
-		t.fail("the check's time was over while it waited for %s", t.doing())
+		t.must(timingf("the check's time was over while it waited for %s", t.doing()))
 	}
 }
 
@@ -203,7 +203,7 @@ func (t *T) await(what string, bound time.Duration, done <-chan error) error {
 	case err := <-done:
 		return err
 	case <-timer.C:
-		return fmt.Errorf("waited %v for %s\n%s", bound, what, goroutines())
+		return timingf("waited %v for %s\n%s", bound, what, goroutines())
 	}
 }
 
@@ -218,19 +218,18 @@ func (t *T) all(n int, f func(i int) error) error {
 	return few(errs)
 }
 
-// few joins the first three errors.
+// few joins the first three errors. Those of timing come last, so that they hide no other.
 func few(errs []error) error {
-	var kept []error
-	n := 0
+	var kept, timing []error
 	for _, err := range errs {
-		if err != nil {
-			if n++; n <= 3 {
-				kept = append(kept, err)
-			}
+		if onlyTiming(err) {
+			timing = append(timing, err)
+		} else if err != nil {
+			kept = append(kept, err)
 		}
 	}
-	if n > 3 {
-		kept = append(kept, fmt.Errorf("and %d more", n-3))
+	if kept = append(kept, timing...); len(kept) > 3 {
+		return fmt.Errorf("%w\nand %d more", errors.Join(kept[:3]...), len(kept)-3)
 	}
 	return errors.Join(kept...)
 }
@@ -244,7 +243,7 @@ func (t *T) openURL(url string, opts ...lock.SetupOption) *client {
 	defer cancel()
 	l, err := t.runner.subject.Open(ctx, url, opts...)
 	if err != nil {
-		t.fail("opening a client: %w", err)
+		t.fail("opening a client: %w", markTimeout(err))
 	}
 	c := &client{t: t, Locker: t.runner.subject.seam.locker(l)}
 	t.cleanup(func() error {
@@ -335,7 +334,7 @@ func (t *T) residue(name string, bound time.Duration) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.fail("%v after the end, the lock has left at the store: %q", bound, left)
+			t.must(timingf("%v after the end, the lock has left at the store: %q", bound, left))
 		}
 		t.pause(5 * time.Millisecond)
 	}

@@ -248,7 +248,8 @@ func (r *runner) missing(ability string) error {
 	return fmt.Errorf("the check needs %s, which the Subject does not have: give it, or name it in Subject.Without", ability)
 }
 
-// perform runs one check within its time limit. It tries again if the machine stood still.
+// perform runs one check within its time limit. It tries again only if nothing but timing
+// assertions failed, during a measured stall.
 func (r *runner) perform(ctx context.Context, c Check) Outcome {
 	if c.phase == together {
 		r.slots <- struct{}{}
@@ -266,19 +267,19 @@ func (r *runner) perform(ctx context.Context, c Check) Outcome {
 	if r.subject.Long {
 		bound *= 10
 	}
-	ctx, cancel := context.WithTimeout(ctx, bound)
-	defer cancel()
 	o := Outcome{Check: c}
 	began := time.Now()
 	for range 4 {
 		start := time.Now()
+		ctx, cancel := context.WithTimeout(ctx, bound)
 		t := &T{runner: r, check: c, ctx: ctx}
 		o.Err = r.attempt(t, bound)
+		cancel()
 		o.Log = append(o.Log, t.lines()...)
 		if !r.stalls.excuses(o.Err, start) {
 			break
 		}
-		o.Log = append(o.Log, fmt.Sprintf("this process stood still for %v: %v", r.stalls.since(start).Round(time.Millisecond), o.Err))
+		o.Log = append(o.Log, fmt.Sprintf("timing assertion retried after a stall of %v: %v", r.stalls.since(start).Round(time.Millisecond), o.Err))
 	}
 	o.Took = time.Since(began)
 	return o
@@ -305,8 +306,8 @@ func (r *runner) attempt(t *T, bound time.Duration) error {
 // perform calls the check and then cleans up after it.
 func (t *T) perform() (err error) {
 	defer func() {
-		if cerr := t.cleanUp(); err == nil {
-			err = cerr
+		if cerr := t.cleanUp(); cerr != nil {
+			err = errors.Join(err, cerr)
 		}
 	}()
 	defer func() {

@@ -22,7 +22,8 @@ type Inspector interface {
 	// Revoke takes the lock away from the holder e, and from no other: if e no longer has
 	// it, Revoke returns ErrTaken. From then on every Renew of e's claim answers Gone with
 	// ErrRevoked. The entry stays at the store and keeps others out until its Free or the
-	// end of its time, because the holder does not know yet.
+	// end of its time, because the holder does not know yet. An entry that was released,
+	// and only stays because of Claim.Keep, is removed.
 	Revoke(ctx context.Context, e Entry) error
 }
 

@@ -46,6 +46,7 @@ type Proxy struct {
 	changed chan struct{} // closed when mode changes
 	pairs   map[*pair]struct{}
 	closed  bool
+	holdAt  int64 // the number of the request with which HoldRequests begins; 0 for none
 }
 
 // pair is a client's connection, and the connection to the server for it.
@@ -84,11 +85,27 @@ func (p *Proxy) Requests() int64 { return p.requests.Load() }
 // SetMode sets the mode for all data that have not been forwarded yet.
 func (p *Proxy) SetMode(m Mode) {
 	p.mu.Lock()
-	p.mode = m
+	p.mode, p.holdAt = m, 0
 	close(p.changed)
 	p.changed = make(chan struct{})
 	p.mu.Unlock()
 	p.cut(func(c *pair) bool { return c.lost.Load() })
+}
+
+// HoldRequestsAfter lets n more requests pass, as Requests counts them, and then sets the
+// mode HoldRequests. SetMode cancels it.
+func (p *Proxy) HoldRequestsAfter(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.holdAt = p.requests.Load() + int64(n) + 1
+}
+
+func (p *Proxy) countRequest() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.requests.Add(1) == p.holdAt {
+		p.mode = HoldRequests
+	}
 }
 
 // Overtake sets the mode Pass, except that data from clients on the existing connections
@@ -211,7 +228,7 @@ func (p *Proxy) pump(c *pair, from, to *net.TCPConn, replies bool) {
 	for {
 		n, err := from.Read(buf)
 		if n > 0 && !replies {
-			p.requests.Add(1)
+			p.countRequest()
 		}
 		if err != nil && replies && c.forgotten.Load() {
 			return
