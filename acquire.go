@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/batcher"
 	"github.com/interlock-go/lock/internal/jitter"
-	"github.com/interlock-go/lock/internal/lane"
-	"github.com/interlock-go/lock/internal/line"
 	"github.com/interlock-go/lock/internal/ulid"
+	"github.com/interlock-go/lock/internal/waitqueue"
 )
 
 // MaxNameLen is the greatest length of a lock's name, in bytes.
@@ -115,7 +115,7 @@ func (l *locker) await(ctx context.Context, name string, s *settings) (*Handle, 
 	if s.others == 0 && l.isOwn(ctx, name) {
 		l.tell(slog.LevelWarn, "Acquire waits for a lock that its own caller has: no lock is reentrant", "name", name)
 	}
-	turn, last := l.linesOf(s).Enter(ctx, l.open.Done(), name)
+	turn, last := l.queues.Enter(ctx, l.open.Done(), waitqueue.Key{Name: name, Others: s.others})
 	if last == nil {
 		last = errNoAnswer
 	}
@@ -124,26 +124,23 @@ func (l *locker) await(ctx context.Context, name string, s *settings) (*Handle, 
 	}
 	defer turn.Leave()
 	h, err := l.contend(ctx, name, s, turn, last)
-	if err == nil && turn.IsAwaited() {
-		turn.Say(&HeldError{Name: name, Owner: h.owner})
+	switch {
+	case err != nil:
+	case s.others == driver.Any:
+		turn.SetLastErr(nil) // nothing keeps the next readers out
+	case s.others == 0 && turn.HasBlocked():
+		turn.SetLastErr(&HeldError{Name: name, Owner: h.owner})
 	}
 	return h, err
-}
-
-// linesOf returns the lines in which a goroutine waits until it may ask the store.
-// Callers that can share the lock do not wait for each other: each gets new lines.
-func (l *locker) linesOf(s *settings) *line.Lines {
-	if s.others > 0 {
-		return new(line.Lines)
-	}
-	return &l.lines
 }
 
 // try asks the store once, or shares the answer of another goroutine that asked
 // meanwhile.
 func (l *locker) try(ctx context.Context, name string, s *settings) (*Handle, error) {
-	lines := l.linesOf(s)
-	t, err := lines.Join(ctx, l.open.Done(), name)
+	if s.others > 0 { // the answer to one says nothing about the next
+		return l.contend(ctx, name, s, nil, errNoAnswer)
+	}
+	t, err := l.tries.Join(ctx, l.open.Done(), name)
 	switch {
 	case t == nil && l.isOver(ctx):
 		return nil, l.over(ctx, errNoAnswer)
@@ -151,7 +148,7 @@ func (l *locker) try(ctx context.Context, name string, s *settings) (*Handle, er
 		return nil, err
 	}
 	var share error
-	defer func() { lines.Done(name, t, share) }()
+	defer func() { l.tries.Done(name, t, share) }()
 	h, err := l.contend(ctx, name, s, nil, errNoAnswer)
 	switch {
 	case h != nil:
@@ -164,7 +161,7 @@ func (l *locker) try(ctx context.Context, name string, s *settings) (*Handle, er
 
 // bid is an acquisition under way: its claim, and the Handle that it may become.
 type bid struct {
-	lane.Trip
+	batcher.Request
 	h      *Handle
 	waited bool // the store has answered that another has the lock
 }
@@ -177,9 +174,9 @@ func (l *locker) newBid(ctx context.Context, name string, s *settings, queue boo
 		return nil
 	}
 	b := &bid{h: h}
-	b.Claim, b.Within, b.Owner = h.claim(driver.Take, s.ttl), tryMost, b
+	b.Claim, b.Timeout, b.Owner = h.claim(driver.Take, s.ttl), tryMost, b
 	if queue {
-		b.Within = patience
+		b.Timeout = patience
 	}
 	b.Claim.Queue, b.Claim.Lost = queue, h.taken
 	return b
@@ -187,7 +184,7 @@ func (l *locker) newBid(ctx context.Context, name string, s *settings, queue boo
 
 // contend asks the store until it grants the lock, or only once if turn is nil. last
 // says why there is no lock yet.
-func (l *locker) contend(ctx context.Context, name string, s *settings, turn *line.Line, last error) (*Handle, error) {
+func (l *locker) contend(ctx context.Context, name string, s *settings, turn *waitqueue.Queue, last error) (*Handle, error) {
 	outage := backoff{least: 50 * time.Millisecond, most: time.Second}
 	var b *bid
 	defer func() { l.forsake(b) }() // also if a user's store or ctx panics
@@ -197,12 +194,12 @@ func (l *locker) contend(ctx context.Context, name string, s *settings, turn *li
 				return nil, ErrClosed
 			}
 		}
-		err := l.lane.Do(ctx, l.open, &b.Trip)
+		err := l.batcher.Do(ctx, l.open, &b.Request)
 		if err != nil {
-			b = nil // the lane has the claim, and gives it to forsaken
+			b = nil // the batcher has the claim, and gives it to forsaken
 		} else if turn != nil && isHeld(&b.Claim) {
 			last = heldBy(&b.Claim)
-			turn.Say(last)
+			turn.SetLastErr(last)
 			outage.now, b.waited = 0, true
 			if l.wait(ctx, b); b.Claim.State != driver.Granted {
 				last = heldBy(&b.Claim) // the store may know more by now
@@ -227,7 +224,7 @@ func (l *locker) contend(ctx context.Context, name string, s *settings, turn *li
 			return nil, err
 		}
 		last = err
-		turn.Say(last)
+		turn.SetLastErr(last)
 		if outage.now == 0 {
 			l.tell(slog.LevelWarn, "the store is away, Acquire goes on trying", "name", name, "err", err)
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/lane"
+	"github.com/interlock-go/lock/internal/batcher"
 )
 
 // freeing removes a claim from the store after a release, a loss or a failed
@@ -39,7 +39,7 @@ var background = func() context.Context {
 
 // attempt is one call that frees. err is set before done is closed.
 type attempt struct {
-	lane.Trip
+	batcher.Request
 	done chan struct{}
 	err  error
 }
@@ -56,7 +56,7 @@ func (l *locker) forsake(b *bid) {
 	}
 }
 
-// forsaken gets the claims whose callers have left while a Lane had them.
+// forsaken gets the claims whose callers have left while a Batcher had them.
 func (l *locker) forsaken(owner any) {
 	b, _ := owner.(*bid)
 	l.forsake(b)
@@ -108,7 +108,7 @@ func (f *freeing) another() *attempt {
 func (f *freeing) send(ctx context.Context, a *attempt) {
 	h, l := f.h, f.h.l
 	a.Claim = h.claim(driver.Free, max(h.TTL(), h.settings.ttl)) // a late copy of a Take has the first TTL
-	a.Within = patience
+	a.Timeout = patience
 	if left := h.keepUntil().Left(driver.Now()); left > 0 {
 		a.Claim.Keep = max(left, time.Millisecond)
 	}
@@ -120,11 +120,11 @@ func (f *freeing) send(ctx context.Context, a *attempt) {
 	if ctx.Err() == nil && f.byItself(ctx, a) {
 		return
 	}
-	a.Land = f.landed
-	l.lane.Send(&a.Trip)
+	a.OnDone = f.landed
+	l.batcher.Send(&a.Request)
 }
 
-// byItself makes an attempt on the caller's goroutine, if the Lane allows that.
+// byItself makes an attempt on the caller's goroutine, if the Batcher allows that.
 func (f *freeing) byItself(ctx context.Context, a *attempt) (made bool) {
 	back := false
 	defer func() {
@@ -132,7 +132,7 @@ func (f *freeing) byItself(ctx context.Context, a *attempt) (made bool) {
 			f.landed(&driver.Claim{Sent: driver.Now()})
 		}
 	}()
-	made, back = f.h.l.lane.Lone(ctx, f.h.l.life, &a.Trip), true
+	made, back = f.h.l.batcher.DoInline(ctx, f.h.l.life, &a.Request), true
 	if made {
 		f.landed(&a.Claim)
 	}
@@ -360,9 +360,11 @@ func (l *locker) drain(empty <-chan struct{}, deadline time.Time) int {
 			l.tell(slog.LevelInfo, "Close waits until MinHold is over", "for", needed)
 			deadline = time.Now().Add(needed + closeTimeout/10)
 		}
+		began := time.Now()
 		for _, h := range hs {
 			h.closeDown()
 		}
+		pause = max(pause, 4*time.Since(began)) // with many locks, leave the processor to their releases
 		select {
 		case <-empty:
 		case <-time.After(min(pause, time.Until(deadline))):

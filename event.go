@@ -10,7 +10,8 @@ import (
 // Observer receives events, for metrics and traces. ctx has the values of Acquire's ctx,
 // and may have ended. EventCall and EventWait come on the caller's goroutine, so an
 // Observer should return soon; all others come one after the other in the background. Close
-// waits for them, so an Observer must not wait for Close.
+// waits for them, so an Observer must not wait for Close. If it falls more than 100,000
+// events and ten seconds behind, further ones are dropped, and the Logger is told how many.
 type Observer func(ctx context.Context, e Event)
 
 // Event is what an Observer is told.
@@ -75,17 +76,34 @@ func (l *locker) tell(level slog.Level, what string, args ...any) {
 type events struct {
 	log *slog.Logger
 
-	mu    sync.Mutex
-	queue []func()
-	busy  bool
+	mu      sync.Mutex
+	queue   []func()
+	busy    bool
+	since   time.Time // when the queue was last empty
+	dropped int
 }
+
+// The queue may exceed maxBacklog events for maxBurst, as when a Locker with many locks closes.
+const (
+	maxBacklog = 100_000
+	maxBurst   = 10 * time.Second
+)
 
 // enqueue has tell called in the background, after all that came before.
 func (e *events) enqueue(tell func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if len(e.queue) >= maxBacklog && time.Since(e.since) > maxBurst {
+		e.dropped++
+		return
+	}
+	if n := e.dropped; n > 0 && len(e.queue) < maxBacklog/2 {
+		e.dropped = 0
+		e.queue = append(e.queue, func() { e.log.Warn("lock: events dropped: the Observer or Logger is too slow", "count", n) })
+	}
 	e.queue = append(e.queue, tell)
 	if !e.busy {
+		e.since = time.Now()
 		e.busy = true
 		go e.run()
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/batcher"
 	"github.com/interlock-go/lock/internal/jitter"
-	"github.com/interlock-go/lock/internal/lane"
 )
 
 // answerMost is how long a renewal may take: a later answer is worth little.
@@ -20,7 +20,7 @@ func answerMost(ttl time.Duration) time.Duration {
 // due is called by the agenda for locks that have to be renewed or freed, or whose time is
 // over. It sends all renewals together.
 func (l *locker) due(hs []*Handle, now driver.Instant) {
-	var renewals []*lane.Trip
+	var renewals []*batcher.Request
 	for _, h := range hs {
 		h.mu.Lock()
 		f := h.freeing
@@ -38,7 +38,7 @@ func (l *locker) due(hs []*Handle, now driver.Instant) {
 }
 
 // renewal returns a renewal that is ready to be sent, or nil if it is too early for one.
-func (h *Handle) renewal(now driver.Instant) *lane.Trip {
+func (h *Handle) renewal(now driver.Instant) *batcher.Request {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	defer h.plan(now)
@@ -48,7 +48,7 @@ func (h *Handle) renewal(now driver.Instant) *lane.Trip {
 	// Plan another one, in case this one is not answered: sooner if little trust is left.
 	pause := min(h.ttl/6, max(h.trust.Left(now)/2, 100*time.Millisecond))
 	h.asked, h.renewAt = now, now.Add(max(pause, 10*time.Millisecond))
-	return &lane.Trip{Claim: h.claim(driver.Renew, h.ttl), Within: answerMost(h.ttl + h.grace), Land: h.renewed}
+	return &batcher.Request{Claim: h.claim(driver.Renew, h.ttl), Timeout: answerMost(h.ttl + h.grace), OnDone: h.renewed}
 }
 
 // renewed handles the answer to a renewal.
@@ -141,9 +141,9 @@ func (h *Handle) confirm(ctx context.Context, ttl time.Duration) (proof, error) 
 	h.mu.Lock()
 	h.asked = driver.Now()
 	h.mu.Unlock()
-	t := &lane.Trip{Claim: h.claim(driver.Renew, ttl), Within: answerMost(ttl)}
+	t := &batcher.Request{Claim: h.claim(driver.Renew, ttl), Timeout: answerMost(ttl)}
 	if err := h.l.renews.Do(ctx, h.l.open, t); err != nil {
-		if errors.Is(err, lane.ErrStuck) {
+		if errors.Is(err, batcher.ErrStuck) {
 			return proof{}, err
 		}
 		if ctx.Err() == nil {

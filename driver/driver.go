@@ -37,7 +37,8 @@ import (
 type Store interface {
 	// Do makes one exchange with the store for all the claims, and writes the Answer
 	// into each. Claim.Op says what is asked for. The error of one claim must not
-	// affect another. There are at most Traits.Batch claims, each with another name.
+	// affect another. There are at most Traits.Batch claims, each with another name
+	// unless Traits.SameName is set.
 	//
 	// Do must return within 100 ms after ctx has ended, with Unknown for the claims
 	// that had no answer; what it has sent may go on. Unless Traits.Prompt is set, ctx
@@ -174,4 +175,7 @@ type Traits struct {
 	// 64. Claims share a call only when that many are under way. With a large Batch, a
 	// few calls are faster. Another call may begin beside a slow one.
 	Calls int
+	// SameName says that a call may have several claims of one name, such as the renewals
+	// of many readers.
+	SameName bool
 }

@@ -1,4 +1,4 @@
-package lane
+package batcher
 
 import (
 	"context"
@@ -8,22 +8,22 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// Lone makes a call for one claim on the caller's goroutine. It returns when ctx or quit
+// DoInline makes a call for one claim on the caller's goroutine. It returns when ctx or quit
 // ends. It returns false, and sends nothing, if the store does not allow such calls, or
 // there are too many now: then the claim must go through Send.
-func (l *Lane) Lone(ctx, quit context.Context, t *Trip) bool {
-	defer l.lone.Add(-1)
-	if l.lone.Add(1) > l.most || l.busy.Load() {
+func (b *Batcher) DoInline(ctx, quit context.Context, r *Request) bool {
+	defer b.inline.Add(-1)
+	if b.inline.Add(1) > b.most || b.busy.Load() {
 		return false
 	}
-	call, c := &t.first, &t.Claim
+	call, c := &r.first, &r.Claim
 	if call.quit != nil {
-		call = new(loneCall)
+		call = new(inlineCall)
 	}
-	call.Context, call.quit, call.end, call.claims[0] = ctx, quit, time.Now().Add(t.Within), c
+	call.Context, call.quit, call.end, call.claims[0] = ctx, quit, time.Now().Add(r.Timeout), c
 	defer call.over()
 	c.Sent, c.Answer = driver.Now(), driver.Answer{}
-	l.store.Do(call, call.claims[:])
+	b.store.Do(call, call.claims[:])
 	if c.State == driver.Unknown {
 		settle(ctx)
 	}
@@ -41,10 +41,10 @@ func settle(ctx context.Context) {
 	}
 }
 
-// loneCall is a call that its caller makes by itself. It is also the call's Context, which
+// inlineCall is a call that its caller makes by itself. It is also the call's Context, which
 // ends with the caller's ctx, with quit, or when its time is over. A Context of package
 // context costs more than the rest of the call, so it is made only if the store calls Done.
-type loneCall struct {
+type inlineCall struct {
 	context.Context
 	quit context.Context
 	end  time.Time
@@ -56,14 +56,14 @@ type loneCall struct {
 	cancel context.CancelFunc
 }
 
-func (c *loneCall) Deadline() (time.Time, bool) {
+func (c *inlineCall) Deadline() (time.Time, bool) {
 	if d, ok := c.Context.Deadline(); ok && d.Before(c.end) {
 		return d, true
 	}
 	return c.end, true
 }
 
-func (c *loneCall) Err() error {
+func (c *inlineCall) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -79,7 +79,7 @@ func (c *loneCall) Err() error {
 	return nil
 }
 
-func (c *loneCall) Done() <-chan struct{} {
+func (c *inlineCall) Done() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.full == nil {
@@ -91,7 +91,7 @@ func (c *loneCall) Done() <-chan struct{} {
 }
 
 // Value lets package context find the Context behind Done.
-func (c *loneCall) Value(key any) any {
+func (c *inlineCall) Value(key any) any {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.full != nil {
@@ -101,7 +101,7 @@ func (c *loneCall) Value(key any) any {
 }
 
 // over ends the Context when the call has returned.
-func (c *loneCall) over() {
+func (c *inlineCall) over() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.full == nil {

@@ -1,4 +1,4 @@
-package lane_test
+package batcher_test
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/lane"
+	"github.com/interlock-go/lock/internal/batcher"
 )
 
 // slow is a store whose calls take a millisecond each, however many claims they
@@ -49,10 +49,10 @@ func (s *slow) Do(_ context.Context, claims []*driver.Claim) {
 func (s *slow) Traits() driver.Traits { return driver.Traits{} }
 func (s *slow) Close() error          { return nil }
 
-func open(t *testing.T, s driver.Store, batch, calls int, orphan func(any)) *lane.Lane {
+func open(t *testing.T, s driver.Store, batch, calls int, orphan func(any)) *batcher.Batcher {
 	life, end := context.WithCancel(context.Background())
 	t.Cleanup(end)
-	return lane.New(life, s, driver.Traits{Batch: batch}, calls, orphan)
+	return batcher.New(life, s, driver.Traits{Batch: batch}, batcher.Limit{Calls: calls, WithSlow: 64}, orphan)
 }
 
 func TestCallersShareCalls(t *testing.T) {
@@ -63,7 +63,7 @@ func TestCallersShareCalls(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 200 {
 			wg.Go(func() {
-				c := &lane.Trip{Claim: driver.Claim{Name: fmt.Sprint(i % 190)}, Within: time.Second} // some want one name: not in one call
+				c := &batcher.Request{Claim: driver.Claim{Name: fmt.Sprint(i % 190)}, Timeout: time.Second} // some want one name: not in one call
 				if err := l.Do(t.Context(), t.Context(), c); err != nil || c.Claim.State != driver.Granted || c.Claim.Err != nil {
 					t.Errorf("claim %d: %v, %+v", i, err, c.Claim.Answer)
 				}
@@ -87,14 +87,14 @@ func TestSlowCallsHoldUpNobody(t *testing.T) {
 		var hanging sync.WaitGroup
 		for range 6 {
 			hanging.Go(func() {
-				if err := l.Do(t.Context(), t.Context(), &lane.Trip{Claim: driver.Claim{Name: "hang"}, Within: time.Minute}); err != nil {
+				if err := l.Do(t.Context(), t.Context(), &batcher.Request{Claim: driver.Claim{Name: "hang"}, Timeout: time.Minute}); err != nil {
 					t.Error(err)
 				}
 			})
 			time.Sleep(time.Millisecond)
 		}
 		began := time.Now()
-		if err := l.Do(t.Context(), t.Context(), &lane.Trip{Claim: driver.Claim{Name: "n"}, Within: time.Minute}); err != nil {
+		if err := l.Do(t.Context(), t.Context(), &batcher.Request{Claim: driver.Claim{Name: "n"}, Timeout: time.Minute}); err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(began); took > time.Second {
@@ -131,7 +131,7 @@ func TestBusyStoreGetsNoMoreCalls(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 2000 {
 			wg.Go(func() {
-				c := &lane.Trip{Claim: driver.Claim{Name: fmt.Sprint(i)}, Within: 3 * time.Second}
+				c := &batcher.Request{Claim: driver.Claim{Name: fmt.Sprint(i)}, Timeout: 3 * time.Second}
 				if err := l.Do(t.Context(), t.Context(), c); err != nil || c.Claim.State != driver.Granted {
 					t.Errorf("claim %d: %v, %+v", i, err, c.Claim.Answer)
 				}
@@ -150,13 +150,13 @@ func TestDistantStoreHoldsUpNobody(t *testing.T) {
 		l := open(t, s, 60, 1, nil)
 		var far sync.WaitGroup
 		far.Go(func() {
-			if err := l.Do(t.Context(), t.Context(), &lane.Trip{Claim: driver.Claim{Name: "hang"}, Within: time.Minute}); err != nil {
+			if err := l.Do(t.Context(), t.Context(), &batcher.Request{Claim: driver.Claim{Name: "hang"}, Timeout: time.Minute}); err != nil {
 				t.Error(err)
 			}
 		})
 		synctest.Wait()
 		began := time.Now()
-		if err := l.Do(t.Context(), t.Context(), &lane.Trip{Claim: driver.Claim{Name: "n"}, Within: time.Minute}); err != nil {
+		if err := l.Do(t.Context(), t.Context(), &batcher.Request{Claim: driver.Claim{Name: "n"}, Timeout: time.Minute}); err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(began); took > 25*time.Millisecond {
@@ -172,18 +172,18 @@ func TestLeftClaimsAreHandedOn(t *testing.T) {
 		s := &slow{hang: make(chan struct{})}
 		orphans := make(chan any, 10)
 		l := open(t, s, 1, 2, func(o any) { orphans <- o })
-		go l.Do(t.Context(), t.Context(), &lane.Trip{Claim: driver.Claim{Name: "hang"}, Within: time.Minute})
+		go l.Do(t.Context(), t.Context(), &batcher.Request{Claim: driver.Claim{Name: "hang"}, Timeout: time.Minute})
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		synctest.Wait()
 		began := time.Now()
 		go func() { // does not get a call before its ctx ends
 			time.Sleep(time.Millisecond)
-			if err := l.Do(ctx, t.Context(), &lane.Trip{Claim: driver.Claim{Name: "b"}, Within: time.Minute, Owner: "second"}); !errors.Is(err, context.DeadlineExceeded) {
+			if err := l.Do(ctx, t.Context(), &batcher.Request{Claim: driver.Claim{Name: "b"}, Timeout: time.Minute, Owner: "second"}); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("a claim that never left: %v", err)
 			}
 		}()
-		if err := l.Do(ctx, t.Context(), &lane.Trip{Claim: driver.Claim{Name: "hang"}, Within: time.Minute, Owner: "first"}); !errors.Is(err, context.DeadlineExceeded) {
+		if err := l.Do(ctx, t.Context(), &batcher.Request{Claim: driver.Claim{Name: "hang"}, Timeout: time.Minute, Owner: "first"}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a claim on its way: %v", err)
 		}
 		if took := time.Since(began); took > 200*time.Millisecond {
@@ -207,18 +207,18 @@ func TestStuckCallGivesItsPlace(t *testing.T) {
 		l := open(t, s, 1, 1, func(o any) { orphans <- o })
 		stuck := make(chan error, 1)
 		go func() {
-			stuck <- l.Do(t.Context(), t.Context(), &lane.Trip{Claim: driver.Claim{Name: "hang"}, Within: time.Second, Owner: "first"})
+			stuck <- l.Do(t.Context(), t.Context(), &batcher.Request{Claim: driver.Claim{Name: "hang"}, Timeout: time.Second, Owner: "first"})
 		}()
 		synctest.Wait()
 		began := time.Now()
-		c := &lane.Trip{Claim: driver.Claim{Name: "b"}, Within: time.Second}
+		c := &batcher.Request{Claim: driver.Claim{Name: "b"}, Timeout: time.Second}
 		if err := l.Do(t.Context(), t.Context(), c); err != nil || c.Claim.State != driver.Granted {
 			t.Errorf("behind a call that is stuck: %v, %+v", err, c.Claim.Answer)
 		}
 		if took := time.Since(began); took > 2600*time.Millisecond {
 			t.Errorf("it had to wait for %v", took)
 		}
-		if err := <-stuck; !errors.Is(err, lane.ErrStuck) {
+		if err := <-stuck; !errors.Is(err, batcher.ErrStuck) {
 			t.Errorf("the caller of the stuck one was told %v", err)
 		}
 		close(s.hang)

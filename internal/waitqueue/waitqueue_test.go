@@ -1,4 +1,4 @@
-package line_test
+package waitqueue_test
 
 import (
 	"context"
@@ -8,13 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/interlock-go/lock/internal/line"
+	"github.com/interlock-go/lock/internal/waitqueue"
 )
 
 func TestTurnsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var ls line.Lines
-		first, _ := ls.Enter(t.Context(), nil, "n")
+		var ls waitqueue.Queues
+		first, _ := ls.Enter(t.Context(), nil, waitqueue.Key{Name: "n"})
 		var order []int
 		ctx, cancel := context.WithCancel(t.Context())
 		held := errors.New("held")
@@ -24,7 +24,7 @@ func TestTurnsInOrder(t *testing.T) {
 				who = ctx
 			}
 			go func() {
-				turn, said := ls.Enter(who, nil, "n")
+				turn, said := ls.Enter(who, nil, waitqueue.Key{Name: "n"})
 				if turn == nil {
 					if i != 2 || said != held { //nolint:errorlint // the very one
 						t.Errorf("%d left, and was told %v", i, said)
@@ -36,7 +36,7 @@ func TestTurnsInOrder(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		first.Say(held)
+		first.SetLastErr(held)
 		cancel()
 		synctest.Wait()
 		first.Leave()
@@ -44,7 +44,7 @@ func TestTurnsInOrder(t *testing.T) {
 		if len(order) != 4 || order[0] != 0 || order[1] != 1 || order[2] != 3 || order[3] != 4 {
 			t.Errorf("order %v", order)
 		}
-		if again, _ := ls.Enter(t.Context(), nil, "n"); again == nil {
+		if again, _ := ls.Enter(t.Context(), nil, waitqueue.Key{Name: "n"}); again == nil {
 			t.Error("nobody is there, and the turn does not come")
 		} else {
 			again.Leave()
@@ -55,7 +55,7 @@ func TestTurnsInOrder(t *testing.T) {
 // An answer counts only for those who came before it was asked for.
 func TestTriesShareFreshAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var ls line.Lines
+		var ls waitqueue.Tries
 		old, _ := ls.Join(t.Context(), nil, "n")
 		var led, shared atomic.Int64
 		for range 10 {

@@ -1,0 +1,69 @@
+package lock
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+func TestFewWaitersAskTheStore(t *testing.T) {
+	for want, kind := range map[int]Option{1: Slots(1), 3: Slots(3), 8: Slots(100), 32: Shared()} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake()
+			f.guarantees.Shared, f.guarantees.Slots = true, true
+			f.acquire = func(context.Context, *driver.Claim) error { return &HeldError{Owner: "writer"} }
+			l, _ := on(t, f)
+			var waiters sync.WaitGroup
+			for range 500 {
+				waiters.Go(func() {
+					_, err := l.Acquire(t.Context(), "n", kind, MaxWait(time.Second))
+					wantErr(t, "a waiter", err, ErrHeld)
+				})
+			}
+			synctest.Wait()
+			if got := f.asked(); got != want {
+				t.Errorf("%d of 500 waiters asked the store, want %d", got, want)
+			}
+			waiters.Wait()
+		})
+	}
+}
+
+func TestShortGrantIsRenewedBeforeAcquireReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		f.acquire = func(_ context.Context, c *driver.Claim) error { c.Left = time.Second; return nil }
+		l, _ := on(t, f)
+		if left := time.Until(must(t, l).Deadline()); left < DefaultTTL*98/100 {
+			t.Errorf("Acquire returned a lock with %v left, the TTL is %v", left, DefaultTTL)
+		}
+	})
+}
+
+func TestHungObserverCostsNoLockAndBoundedMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		resume := make(chan struct{})
+		defer close(resume)
+		l, _ := on(t, newFake(), Observe(func(_ context.Context, e Event) {
+			if e.Kind == EventRenew {
+				<-resume
+			}
+		}))
+		h := must(t, l)
+		time.Sleep(10 * DefaultTTL)
+		wantErr(t, "the lock beside a hung Observer", h.Err())
+		for range 2 * maxBacklog {
+			h.observe(EventRenew, driver.Instant{}, nil)
+		}
+		e := &l.(*locker).events
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if len(e.queue) > maxBacklog {
+			t.Errorf("%d events are queued, want at most %d", len(e.queue), maxBacklog)
+		}
+	})
+}
