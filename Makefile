@@ -1,7 +1,7 @@
 # What a developer types. The work itself is in scripts/, which CI calls too.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test quick lint bench soak containers release
+.PHONY: help demo test long acceptance compat quick lint bench soak containers release
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -9,8 +9,17 @@ help: ## list the targets
 demo: ## sellers empty a shelf in six ways, and are stopped in the middle of a sale; needs no server
 	scripts/demo
 
-test: ## the full run, with the race detector: all modules on every server
+test: ## the tests, with the race detector: all modules on every server
 	scripts/test
+
+long: ## the long tests: slow scenarios, mutants, the record and the simulator
+	scripts/test long
+
+acceptance: ## ordinary use: the built command and the public API, with defaults, on stock servers
+	scripts/acceptance
+
+compat: ## today's code beside each release: API, examples, mixed versions and installation
+	scripts/compat
 
 quick: ## the tests that need no server, and by name those that could not run
 	scripts/quick

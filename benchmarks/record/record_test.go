@@ -71,15 +71,15 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestRecord plays the scenarios with Interlock, and fails where something else comes of
-// one than the page says. With -run or -update it plays them with the others too.
-func TestRecord(t *testing.T) {
+// TestRecord_Long plays the scenarios with Interlock, and fails where something else comes of
+// one than the page says. With -run Record or -update it plays them with the others too.
+func TestRecord_Long(t *testing.T) {
 	r := readRecord(t)
 	if *update {
 		t.Cleanup(func() { r.write(t) })
 	}
 	// What others do changes with their versions, and then the page is to be made anew.
-	others := *update || flag.Lookup("test.run").Value.String() != ""
+	others := *update || strings.Contains(flag.Lookup("test.run").Value.String(), "Record")
 	for _, s := range stores {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
