@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"time"
@@ -22,10 +23,7 @@ func (o *runOptions) options(r *reporter, renewed chan<- struct{}) []lock.SetupO
 			default:
 			}
 		}
-	})}
-	if r.log != nil {
-		opts = append(opts, lock.Logger(r.log))
-	}
+	}), lock.Logger(r.logger())}
 	if o.ttl > 0 {
 		opts = append(opts, lock.TTL(o.ttl))
 	}
@@ -33,7 +31,10 @@ func (o *runOptions) options(r *reporter, renewed chan<- struct{}) []lock.SetupO
 		opts = append(opts, lock.MinHold(o.minHold))
 	}
 	if o.maxHold > 0 {
-		opts = append(opts, lock.MaxHold(o.maxHold))
+		// The job enforces the limit, and needs the lock while COMMAND shuts down. The
+		// Locker's limit matters only for a COMMAND that cannot be killed.
+		const shutdown = 2 * maxKillGrace
+		opts = append(opts, lock.MaxHold(min(o.maxHold, math.MaxInt64-shutdown)+shutdown))
 	}
 	if o.owner != "" {
 		opts = append(opts, lock.Owner(o.owner))
@@ -41,44 +42,52 @@ func (o *runOptions) options(r *reporter, renewed chan<- struct{}) []lock.SetupO
 	return opts
 }
 
-// attemptTimeout limits opening a store, and a single try, if the store does not answer.
-const attemptTimeout = 10 * time.Second
+// attemptTimeout limits opening a store, and each request. It leaves time for several DNS
+// look-ups, which take 5 s each if the first nameserver is down.
+const attemptTimeout = 30 * time.Second
 
-// acquire opens the store and takes the lock.
+// acquire opens the store and takes the lock. However short --wait is, it makes one
+// complete attempt.
 func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts []lock.SetupOption) (lock.Locker, *lock.Handle, error) {
-	once := !o.wait.set || o.wait.d == 0 && !o.wait.forever
-	opening, cancel := ctx, context.CancelFunc(func() {})
-	switch {
-	case once:
-		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
-		opening = ctx
-	case !o.wait.forever:
-		opening, cancel = context.WithTimeout(ctx, o.wait.d)
+	deadline := time.Now().Add(o.wait.d)
+	locker, err := o.open(ctx, deadline, opts)
+	if err == nil && o.skipIfDone > 0 {
+		err = o.marker(locker, name).validate()
 	}
-	defer cancel()
-	began := time.Now()
-	locker, err := o.open(opening, opts)
 	if err != nil {
-		return nil, nil, err
+		return locker, nil, err
 	}
 	var own []lock.Option
-	if !once && !o.wait.forever {
-		own = append(own, lock.MaxWait(max(o.wait.d-time.Since(began), time.Millisecond)))
-	}
 	if o.slots != 1 {
 		own = append(own, lock.Slots(o.slots))
 	} else if locker.Guarantees().Fencing > lock.FencingNone {
 		own = append(own, lock.WithToken())
 	}
-	take := locker.Acquire
-	if once {
-		take = locker.TryAcquire
-	} else if r.log == nil && !r.quiet && columns(os.Stderr) > 0 {
+	if !o.wait.forever && time.Until(deadline) < attemptTimeout {
+		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+		began := time.Now()
+		h, err := locker.TryAcquire(attempt, name, own...)
+		if !errors.Is(err, lock.ErrHeld) && !errors.Is(err, lock.ErrUnavailable) || time.Until(deadline) <= 0 {
+			return locker, h, err
+		}
+		// A wait that ends before the store's first reply would report an outage.
+		if earliest := time.Now().Add(time.Since(began) + minWait); errors.Is(err, lock.ErrHeld) && deadline.Before(earliest) {
+			deadline = earliest
+		}
+	}
+	if !o.wait.forever {
+		own = append(own, lock.MaxWait(max(time.Until(deadline), time.Millisecond)))
+	}
+	if r.log == nil && !r.quiet && columns(os.Stderr) > 0 {
 		defer tellWait(locker, name)()
 	}
-	h, err := take(ctx, name, own...)
+	h, err := locker.Acquire(ctx, name, own...)
 	return locker, h, err
 }
+
+// minWait is the shortest wait for a held lock, beyond a round trip.
+const minWait = 100 * time.Millisecond
 
 // tellWait shows a person at a terminal who has the lock that interlock waits for, until
 // stop is called.
@@ -116,12 +125,10 @@ func tellWait(l lock.Locker, name string) (stop func()) {
 }
 
 // open opens the store. With --wait it keeps trying while the store is down.
-func (o *runOptions) open(ctx context.Context, opts []lock.SetupOption) (lock.Locker, error) {
+func (o *runOptions) open(ctx context.Context, deadline time.Time, opts []lock.SetupOption) (lock.Locker, error) {
 	for {
-		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-		locker, err := lock.Open(attempt, o.url, opts...)
-		cancel()
-		if err == nil || !o.wait.set || !errors.Is(err, lock.ErrUnavailable) || ctx.Err() != nil {
+		locker, err := openStore(ctx, o.url, opts...)
+		if !errors.Is(err, lock.ErrUnavailable) || !o.wait.forever && time.Until(deadline) <= 0 {
 			return locker, err
 		}
 		select {
@@ -136,7 +143,7 @@ func (o *runOptions) open(ctx context.Context, opts []lock.SetupOption) (lock.Lo
 func notAcquired(r *reporter, cmd *cobra.Command, err error) int {
 	switch {
 	case errors.Is(err, lock.ErrHeld):
-		r.held(err)
+		r.skipped("held", err.Error())
 		return exitHeld
 	case errors.Is(err, lock.ErrInvalid), errors.Is(err, lock.ErrUnsupported), errors.Is(err, lock.ErrNoToken):
 		return r.misuse(cmd, err)

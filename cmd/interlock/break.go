@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -24,7 +25,7 @@ The holder learns of it first: its next renewal, within a third of its TTL, repo
 that the lock is lost, and interlock run then ends its COMMAND. Others can have the
 lock when the holder has let it go, or when its TTL is over; break waits until then.
 The lock of a dead holder ends by itself just as soon, so you need not break it.
-One that --min-hold keeps after its release stays until that is over.
+Break also frees a lock that only --min-hold keeps after its release.
 
 Locks in files have no time limit: if the holder does not let go, end its process. On
 Postgres break ends the holder's session at once.
@@ -49,6 +50,19 @@ func newBreak(code *int) *cobra.Command {
 				return misuse{cmd, errors.New("nobody can be asked, since standard input is no terminal: say --yes")}
 			}
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
+				// Opening for writing may create the store's prefix, with this user as its owner.
+				all, err := inspect(ctx, l, args[0])
+				if err != nil {
+					return 0, err
+				}
+				if !isHeld(all) {
+					fmt.Fprintf(cmd.ErrOrStderr(), "nobody has %s\n", plainText(args[0]))
+					return exitFree, nil
+				}
+				if l, err = openStore(ctx, o.url, lock.Logger(slog.New(slog.DiscardHandler))); err != nil {
+					return 0, err
+				}
+				defer l.Close()
 				return o.breakLock(ctx, cmd, l, args[0], yes)
 			})
 			return nil
@@ -107,11 +121,11 @@ func (o *looking) breakLock(ctx context.Context, cmd *cobra.Command, l lock.Lock
 
 // letGo waits until none of the holders has the lock.
 func letGo(ctx context.Context, out io.Writer, l lock.Locker, name string, holders []lock.Entry) (int, error) {
-	began, patience := time.Now(), attemptTimeout
+	began, patience := time.Now(), lock.DefaultTTL+5*time.Second
 	for _, h := range holders {
 		patience = max(patience, h.Left+5*time.Second)
 	}
-	for {
+	for announced := false; ; {
 		all, err := inspect(ctx, l, name)
 		if err != nil {
 			return 0, err
@@ -130,6 +144,9 @@ func letGo(ctx context.Context, out io.Writer, l lock.Locker, name string, holde
 		case time.Since(began) > patience:
 			fmt.Fprintf(out, "%s has been told, and has not let go of it for %s: end that process\n", ownersOf(left), took)
 			return exitHeld, nil
+		case !announced && time.Since(began) > lock.DefaultTTL/2:
+			announced = true
+			fmt.Fprintf(out, "waiting up to %s for %s to let go\n", short(patience-time.Since(began)), ownersOf(left))
 		}
 		select {
 		case <-ctx.Done():

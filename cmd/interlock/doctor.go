@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,15 +23,16 @@ const exitSick = 1
 
 const doctorLong = `Doctor checks the settings and the state of a store for problems that affect locks. For
 each problem it prints what is wrong, why it matters, and how to correct it. It changes
-nothing; on etcd and ZooKeeper it creates a lease or a session for a moment.
+nothing and takes no lock.
 
 A problem marked with ! can give a lock to two holders, or keep everybody from getting
-it. The others do less harm.
+it. The others do less harm. A line marked with ? is a check that a missing permission
+or a server setting prevented; it does not affect the exit code.
 
-Exit codes: 0 if nothing was found, or
-    1  something was found
+Exit codes: 0 if no problem was found, or
+    1  a problem was found
    64  a mistake in the arguments or the URL, or the store cannot be read
-   69  the store did not answer, or refused some of the checks`
+   69  the store did not answer, or refused`
 
 func newDoctor(code *int) *cobra.Command {
 	var asJSON bool
@@ -75,13 +79,20 @@ func examine(ctx context.Context, cmd *cobra.Command, url string, asJSON bool) i
 		newReporter(false, false).fail("unavailable", backend+": "+err.Error())
 		return exitUnavailable
 	}
-	if len(all) > 0 {
+	if hasProblem(all) {
 		return exitSick
 	}
 	return 0
 }
 
+func hasProblem(all []checkup.Finding) bool {
+	return slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Unchecked })
+}
+
 func checkUp(ctx context.Context, url string) (backend string, all []checkup.Finding, err error) {
+	if url, err = withoutParams(url, "owner", "renew"); err != nil {
+		return "", nil, err
+	}
 	u, open, err := driver.Find(url)
 	if err != nil {
 		return "", nil, err
@@ -98,19 +109,41 @@ func checkUp(ctx context.Context, url string) (backend string, all []checkup.Fin
 		}
 	}
 	backend = u.Scheme
-	s, err := open.Open(ctx, u)
+	opts := lockerOptions(u)
+	s, err := open.Open(checkup.ReadOnly(ctx), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, lock.ErrUnavailable) && strings.Contains(err.Error(), "is a replica") {
 		return backend, []checkup.Finding{{Grave: true, What: err.Error(), Why: "Interlock takes no locks there", Mend: "see the page of " + backend + " in the documentation"}}, nil
 	} else if err != nil {
 		return backend, nil, err
 	}
-	defer s.Close() //nolint:errcheck // it has no locks
+	if l, err := lock.New(s, opts...); err != nil {
+		defer s.Close() //nolint:errcheck // it has no locks
+		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "no program can open this URL", Mend: "change that parameter of the URL"})
+	} else {
+		defer l.Close()
+	}
 	patient, ok := s.(checkup.Patient)
 	if !ok {
-		return backend, nil, nil // the store has no settings to check
+		return backend, all, nil // the store has no settings to check
 	}
-	all, err = patient.Checkup(ctx)
-	return backend, all, err
+	found, err := patient.Checkup(ctx)
+	return backend, append(all, found...), err
+}
+
+// lockerOptions reads the parameters of u that must fit the store's limits.
+func lockerOptions(u *driver.URL) []lock.SetupOption {
+	opts := []lock.SetupOption{lock.Logger(newReporter(false, false).logger())}
+	for name, option := range map[string]func(time.Duration) lock.Option{
+		"ttl": lock.TTL, "grace": lock.Grace, "min_hold": lock.MinHold, "max_hold": lock.MaxHold,
+	} {
+		if d := u.Duration(name, 0); d > 0 {
+			opts = append(opts, option(d))
+		}
+	}
+	if base := u.Int64("token_base", 0, 0, math.MaxInt64); base > 0 {
+		opts = append(opts, lock.TokenBase(lock.Token(base)))
+	}
+	return opts
 }
 
 func printFindings(w io.Writer, backend string, all []checkup.Finding, whole, asJSON bool) error {
@@ -129,10 +162,14 @@ func printFindings(w io.Writer, backend string, all []checkup.Finding, whole, as
 	var b strings.Builder
 	if len(all) == 0 && whole {
 		fmt.Fprintf(&b, "%s: nothing was found that will hurt a lock\n", backend)
+	} else if whole && !hasProblem(all) {
+		fmt.Fprintf(&b, "%s: some checks could not be made; the others found no problem\n", backend)
 	}
 	for _, f := range all {
 		mark := " "
-		if f.Grave {
+		if f.Unchecked {
+			mark = "? not checked:"
+		} else if f.Grave {
 			mark = "!"
 		}
 		fmt.Fprintf(&b, "%s %s\n    why:  %s\n    mend: %s\n", mark, f.What, f.Why, f.Mend)

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
@@ -24,18 +25,42 @@ import (
 //
 // The guard has its own process group, so that signals to interlock's group do not reach
 // it. It is in the same session, so that COMMAND keeps its terminal.
+//
+// On Linux the job includes the descendants that have left COMMAND's process group.
 type guard struct {
-	group    int // COMMAND's
-	grace    time.Duration
-	deadline time.Duration // 0 if there is none
-	told     bool          // SIGTERM was sent because of the lock
-	killed   bool          // SIGKILL was sent
+	status *json.Encoder
+	pid    int // COMMAND's
+	group  int // COMMAND's; 0 once it is empty
+	grace  time.Duration
+	limit  time.Duration // --max-hold
+
+	// Times on the clock of elapsed; 0 for none.
+	deadline time.Duration // the lock's
+	termAt   time.Duration // the end of limit
+	killAt   time.Duration // no renewal moves it
+
+	told     bool      // SIGTERM was sent because of the lock
+	timedOut bool      // and the reason was limit
+	killed   time.Time // when SIGKILL was first sent
+
+	stop     syscall.Signal // the last request to end; 0 for none
+	signaled []int          // the other process groups that have got it
+	exit     *news          // how COMMAND ended; nil while it runs
 }
+
+// descendant is a process below this one.
+type descendant struct {
+	pid, group int
+	child      bool // of this process, by birth or adoption
+}
+
+// killTimeout is how long processes may take to exit after SIGKILL.
+const killTimeout = 5 * time.Second
 
 // addGuard adds the hidden command with which run starts the guard.
 func addGuard(root *cobra.Command, code *int) {
 	var control, status int
-	var grace time.Duration
+	var g guard
 	cmd := &cobra.Command{
 		Use:    "guard",
 		Short:  "Supervise COMMAND for interlock run",
@@ -46,21 +71,27 @@ func addGuard(root *cobra.Command, code *int) {
 			}
 			unix.CloseOnExec(control)
 			unix.CloseOnExec(status)
-			*code = runGuard(os.NewFile(uintptr(control), "control"), os.NewFile(uintptr(status), "status"), grace, args)
+			g.status = json.NewEncoder(os.NewFile(uintptr(status), "status"))
+			*code = g.run(os.NewFile(uintptr(control), "control"), args)
 			return nil
 		},
 	}
 	cmd.Flags().IntVar(&control, "control", 0, "descriptor of orders")
 	cmd.Flags().IntVar(&status, "status", 0, "descriptor of news")
-	cmd.Flags().DurationVar(&grace, "grace", 0, "from SIGTERM to SIGKILL")
+	cmd.Flags().DurationVar(&g.grace, "grace", 0, "from SIGTERM to SIGKILL")
+	cmd.Flags().DurationVar(&g.limit, "limit", 0, "from the start to SIGTERM")
 	root.AddCommand(cmd)
 }
 
-func runGuard(control, status *os.File, grace time.Duration, argv []string) int {
+func (g *guard) report(n news) { _ = g.status.Encode(n) } // interlock may have ended
+
+func (g *guard) run(control *os.File, argv []string) int {
 	// COMMAND's parent-death signal depends on the thread that started it.
 	runtime.LockOSThread()
 	swallow()
-	tell := func(n news) { _ = json.NewEncoder(status).Encode(n) } // interlock may have ended
+	adoptOrphans()
+	changed := make(chan os.Signal, 1)
+	signal.Notify(changed, syscall.SIGCHLD)
 
 	orders := make(chan order)
 	go func() {
@@ -77,39 +108,36 @@ func runGuard(control, status *os.File, grace time.Duration, argv []string) int 
 	if !ok {
 		return exitOS
 	}
-	g := guard{grace: grace, deadline: first.Deadline}
-	if left, ends := g.left(); ends && left <= 0 {
-		tell(news{Ended: true, Told: true, Err: "the lock ended before COMMAND was started"})
+	g.deadline = first.Deadline
+	now, err := elapsed()
+	if err != nil || g.deadline != 0 && g.deadline <= now {
+		g.report(news{Ended: true, Told: true, Err: "the lock ended before COMMAND was started"})
 		return exitOS
 	}
-	var err error
-	if g.group, err = startCommand(argv); err != nil {
+	if g.pid, err = startCommand(argv); err != nil {
 		code := exitNotExecutable
 		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 			code = exitNotFound
 		}
-		tell(news{Ended: true, Code: code, Err: err.Error()})
+		g.report(news{Ended: true, Code: code, Err: err.Error()})
 		return code
 	}
-	tell(news{Started: g.group})
-
-	states := make(chan unix.WaitStatus)
-	go func() {
-		for {
-			var s unix.WaitStatus
-			switch _, err := unix.Wait4(g.group, &s, unix.WUNTRACED, nil); {
-			case err == nil:
-				states <- s
-				if !s.Stopped() {
-					return
-				}
-			case !errors.Is(err, unix.EINTR):
-				os.Exit(exitOS) // interlock then kills the group
-			}
-		}
-	}()
+	g.group = g.pid
+	if g.limit > 0 {
+		g.termAt = max(0, now+g.limit) // none if it overflows
+	}
+	g.report(news{Started: g.pid})
 	for {
-		timer := time.NewTimer(g.act())
+		children := g.reap()
+		if g.exit != nil && g.drained(children) {
+			g.exit.Told, g.exit.TimedOut = g.told, g.timedOut
+			g.report(*g.exit)
+			return 0
+		}
+		pause := g.act()
+		if g.exit != nil && (!children || !g.killed.IsZero()) {
+			pause = min(pause, 10*time.Millisecond) // only children send SIGCHLD
+		}
 		select {
 		case o, ok := <-orders:
 			switch {
@@ -117,83 +145,157 @@ func runGuard(control, status *os.File, grace time.Duration, argv []string) int 
 				orders = nil
 				g.kill()
 			case o.Signal != 0:
-				g.send(syscall.Signal(o.Signal))
+				g.forward(syscall.Signal(o.Signal))
 			default:
 				g.deadline = o.Deadline
 				if o.End {
 					g.tell()
 				}
 			}
-		case s := <-states:
-			if s.Stopped() {
-				tell(news{Stopped: int(s.StopSignal())})
-				break
-			}
-			if g.told || g.killed {
-				g.kill() // processes that COMMAND left behind must end too
-			}
-			n := news{Ended: true, Told: g.told || g.killed}
-			if s.Signaled() {
-				n.Signal = int(s.Signal())
-			} else {
-				n.Code = s.ExitStatus()
-			}
-			tell(n)
-			return 0
-		case <-timer.C:
+		case <-changed:
+		case <-time.After(pause):
 		}
-		timer.Stop()
 	}
+}
+
+// reap collects the children that have exited or stopped, and reports whether any are left.
+func (g *guard) reap() bool {
+	for {
+		var s unix.WaitStatus
+		switch pid, err := unix.Wait4(-1, &s, unix.WUNTRACED|unix.WNOHANG, nil); {
+		case errors.Is(err, unix.EINTR):
+		case err != nil || pid == 0:
+			return err == nil
+		case pid != g.pid || g.exit != nil: // an adopted process
+		case s.Stopped():
+			g.report(news{Stopped: int(s.StopSignal())})
+		case s.Signaled():
+			g.exit = &news{Ended: true, Signal: int(s.Signal())}
+		default:
+			g.exit = &news{Ended: true, Code: s.ExitStatus()}
+		}
+	}
+}
+
+// drained reports whether the lock may be freed, now that COMMAND has exited. What a
+// COMMAND leaves behind when it exits by itself is a daemon. What it leaves after a signal
+// is unfinished work.
+func (g *guard) drained(children bool) bool {
+	// A terminal or systemd signals COMMAND directly, and a shell may turn that into a code.
+	if s := syscall.Signal(max(g.exit.Signal, g.exit.Code-exitSignal)); g.stop == 0 && ends(s) {
+		g.stop = s
+	}
+	if g.stop == 0 && g.exit.Signal == 0 && !g.told {
+		return true
+	}
+	if g.group != 0 && isEmpty(g.group) {
+		g.group = 0
+		g.report(news{GroupEnded: true})
+	}
+	switch {
+	case !children && g.group == 0:
+		return true
+	case !g.killed.IsZero():
+		g.exit.Survivors = time.Since(g.killed) > killTimeout
+	case g.stop != 0:
+		g.stopOtherGroups(true)
+	}
+	return g.exit.Survivors
 }
 
 // act sends the signals that are due, and returns after what time to call it again. That
 // is at most a second, since timers stop during a suspend, but the deadline's clock does
 // not.
 func (g *guard) act() time.Duration {
-	const look = time.Second
-	left, ends := g.left()
-	switch {
-	case !ends || g.killed:
-		return look
-	case left <= 0:
-		g.kill()
-		return look
-	case left <= g.grace:
-		g.tell()
-		return min(left, look)
-	}
-	return min(left-g.grace, look)
-}
-
-// left returns the time until the deadline, or zero if the clock cannot be read. ends is
-// false if there is no deadline.
-func (g *guard) left() (left time.Duration, ends bool) {
-	if g.deadline == 0 {
-		return 0, false
-	}
+	pause := time.Second
 	now, err := elapsed()
-	if err != nil {
-		return 0, true
+	due := func(at, early time.Duration) bool {
+		left := at - early - now
+		if left > 0 {
+			pause = min(pause, left)
+		}
+		return at != 0 && left <= 0
 	}
-	return g.deadline - now, true
+	switch {
+	case g.killAt != 0:
+	case due(g.termAt, 0):
+		g.timedOut, g.killAt = !g.told, now+killGrace(g.limit)
+		g.tell()
+	case g.told && g.exit != nil: // what COMMAND left must end even if renewals succeed again
+		g.killAt = now + g.grace
+	}
+	switch {
+	case err != nil || !g.killed.IsZero() || due(g.deadline, 0) || due(g.killAt, 0):
+		g.kill()
+	case due(g.deadline, g.grace):
+		g.tell()
+	}
+	return pause
 }
 
-// tell asks the group to end, once.
+// forward passes a signal on to COMMAND's process group. Other groups get a request to end
+// only once their parent has exited, since a supervisor stops its workers itself.
+func (g *guard) forward(s syscall.Signal) {
+	if ends(s) {
+		g.stop, g.signaled = s, nil
+	}
+	if s != syscall.SIGTSTP || g.exit == nil { // no shell would learn of the stop
+		g.send(s)
+	}
+}
+
+// tell asks all processes of the job to end, once.
 func (g *guard) tell() {
 	if g.told {
 		return
 	}
 	g.told = true
-	g.send(syscall.SIGTERM)
+	g.forward(syscall.SIGTERM)
 	g.send(syscall.SIGCONT) // a stopped process would not get SIGTERM
+	g.stopOtherGroups(false)
+}
+
+// stopOtherGroups sends g.stop once to each process group that the job has created.
+func (g *guard) stopOtherGroups(orphansOnly bool) {
+	parent, _ := unix.Getpgid(os.Getppid())
+	known := []int{g.group, os.Getpid(), parent}
+	for _, d := range descendants() {
+		if d.group <= 1 || orphansOnly && !d.child || slices.Contains(known, d.group) || slices.Contains(g.signaled, d.group) {
+			continue
+		}
+		g.signaled = append(g.signaled, d.group)
+		_ = syscall.Kill(-d.group, g.stop) // it may have ended
+		_ = syscall.Kill(-d.group, syscall.SIGCONT)
+	}
 }
 
 func (g *guard) kill() {
-	g.killed = true
+	if g.killed.IsZero() {
+		g.told, g.killed = true, time.Now()
+	}
 	g.send(syscall.SIGKILL)
+	killDescendants()
 }
 
-func (g *guard) send(s syscall.Signal) { _ = syscall.Kill(-g.group, s) } // it may have ended
+func (g *guard) send(s syscall.Signal) {
+	if g.group != 0 {
+		_ = syscall.Kill(-g.group, s) // it may have ended
+	}
+}
+
+// killDescendants reports whether there were any. Repeat it until there are none: they may
+// fork meanwhile.
+func killDescendants(skip ...descendant) bool {
+	all := descendants(skip...)
+	for _, d := range all {
+		_ = syscall.Kill(d.pid, syscall.SIGKILL) // it may have ended
+	}
+	return len(all) > 0
+}
+
+func isEmpty(group int) bool {
+	return group == 0 || errors.Is(syscall.Kill(-group, 0), syscall.ESRCH)
+}
 
 // startCommand starts COMMAND as the leader of a new process group, and returns its pid.
 // COMMAND inherits what the guard inherited: the terminal, the standard files and, on the

@@ -31,11 +31,16 @@ type watch struct {
 	sent     time.Time // the last deadline that was sent to the guard
 	lost     bool      // the lock was lost before COMMAND's end was known
 	asked    bool      // somebody wants interlock to end
+
+	inherited []descendant // started by the program that exec'ed interlock: no part of the job
 }
 
 func (j *job) run() ending {
-	defer reapOrphans()()
-	w := &watch{job: j, terminal: openTerminal()}
+	adoptOrphans() // in case the guard is killed
+	w := &watch{job: j, terminal: openTerminal(), inherited: descendants()}
+	if os.Getpid() == 1 || len(w.inherited) > 0 {
+		defer reapOrphans()()
+	}
 	defer w.terminal.close()
 	if err := w.start(); err != nil {
 		return ending{code: exitOS, err: fmt.Errorf("start the guard of COMMAND: %w", err)}
@@ -54,6 +59,8 @@ func (j *job) run() ending {
 				j.report.note("started", "pid", n.Started)
 			case n.Stopped != 0:
 				w.stopped(syscall.Signal(n.Stopped))
+			case n.GroupEnded:
+				w.group = 0
 			case n.Ended:
 				return w.ended(n)
 			}
@@ -76,21 +83,22 @@ func (j *job) run() ending {
 // place in the process table. The guard may be among them; interlock does not need its
 // exit status.
 func reapOrphans() (stop func()) {
-	if os.Getpid() != 1 {
-		return func() {}
-	}
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, syscall.SIGCHLD)
 	go func() {
 		for range ended {
-			for pid := 1; pid > 0; {
-				pid, _ = syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
-			}
+			reapExited()
 		}
 	}()
 	return func() {
 		signal.Stop(ended)
 		close(ended)
+	}
+}
+
+func reapExited() {
+	for pid := 1; pid > 0; {
+		pid, _ = syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
 	}
 }
 
@@ -130,7 +138,7 @@ func (w *watch) start() error {
 	}
 	w.guard = exec.Command(self, append([]string{
 		"guard", "--control=" + strconv.Itoa(inherited[0]), "--status=" + strconv.Itoa(inherited[1]),
-		"--grace=" + w.grace.String(), "--",
+		"--grace=" + w.grace.String(), "--limit=" + w.limit.String(), "--",
 	}, w.argv...)...)
 	w.guard.Args[0] = os.Args[0]
 	w.guard.Env = w.env
@@ -294,7 +302,7 @@ func interruptGroup() {
 // ended handles the usual end of COMMAND.
 func (w *watch) ended(n news) ending {
 	_ = w.guard.Wait()
-	e := ending{code: n.Code, told: n.Told || w.lost, asked: w.asked}
+	e := ending{code: n.Code, told: n.Told || w.lost, timedOut: n.TimedOut, survivors: n.Survivors, asked: w.asked}
 	if n.Err != "" {
 		e.err = errors.New(n.Err)
 	}
@@ -305,18 +313,14 @@ func (w *watch) ended(n news) ending {
 	return e
 }
 
-// guardDied kills COMMAND's group after the guard has died, and waits for the group's end.
+// guardDied kills the job's processes after the guard has died, and waits for their end.
 func (w *watch) guardDied() ending {
 	err := w.guard.Wait()
 	e := ending{code: exitOS, err: fmt.Errorf("the guard of COMMAND ended (%v), so COMMAND was killed", err)}
-	if w.group == 0 {
-		return e
-	}
 	w.killGroup()
-	for deadline := time.Now().Add(5 * time.Second); ; {
-		// As process 1 of a container, interlock inherits the group's processes.
-		_, _ = syscall.Wait4(-w.group, nil, syscall.WNOHANG, nil)
-		if errors.Is(syscall.Kill(-w.group, 0), syscall.ESRCH) {
+	for deadline := time.Now().Add(killTimeout); ; {
+		reapExited()
+		if !killDescendants(w.inherited...) && isEmpty(w.group) {
 			return e
 		}
 		if time.Now().After(deadline) {

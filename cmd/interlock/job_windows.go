@@ -38,6 +38,10 @@ func (j *job) run() ending {
 	lost := j.handle.Context().Done()
 	late := time.NewTimer(j.left())
 	defer late.Stop()
+	var limit <-chan time.Time
+	if j.limit > 0 {
+		limit = time.After(j.limit)
+	}
 	for {
 		select {
 		case err := <-ended:
@@ -55,6 +59,9 @@ func (j *job) run() ending {
 		case <-lost:
 			lost = nil
 			e.told = true
+			_ = cmd.Process.Kill()
+		case <-limit:
+			e.timedOut, e.told = !e.told, true
 			_ = cmd.Process.Kill()
 		case <-late.C:
 			if j.handle.Deadline().IsZero() {

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/checkup"
 )
 
 // looking has the flags of the commands that read from a store.
@@ -31,33 +32,15 @@ func (o *looking) flags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.json, "json", false, "print a JSON object for each line, on standard output")
 }
 
-// storeURL returns the URL of a command's store. There is no default: a cron job without
-// LOCK_URL would take a lock of its own host, and run on every host.
-func storeURL(cmd *cobra.Command, url string) (string, error) {
-	if url == "" {
-		url = os.Getenv("LOCK_URL")
-	}
-	if url == "" {
-		flag := "--url "
-		if cmd.Flag("url") == nil { // doctor has arguments instead
-			flag = ""
-		}
-		return "", misuse{cmd, fmt.Errorf("no store: set LOCK_URL, or say %sredis://host:6379 (or %[1]sfile:// for locks of this host only)", flag)}
-	}
-	return url, nil
-}
-
-// with opens the store, calls do, and returns the exit code.
+// with opens the store read-only, calls do, and returns the exit code.
 func (o *looking) with(cmd *cobra.Command, do func(ctx context.Context, l lock.Locker) (int, error)) int {
-	url, err := storeURL(cmd, o.url)
-	if err != nil {
+	var err error
+	if o.url, err = storeURL(cmd, o.url); err != nil {
 		return newReporter(false, false).misuse(cmd, err)
 	}
 	ctx, interrupted := interruptible()
 	code, err := func() (int, error) {
-		opening, cancel := context.WithTimeout(ctx, attemptTimeout)
-		l, err := lock.Open(opening, url)
-		cancel()
+		l, err := openStore(checkup.ReadOnly(ctx), o.url)
 		if err != nil {
 			return 0, err
 		}
@@ -79,6 +62,9 @@ func inspect(ctx context.Context, l lock.Locker, name string) ([]lock.Entry, err
 	defer cancel()
 	return lock.Inspect(ctx, l, name)
 }
+
+// isHeld reports whether the result of inspect has a holder.
+func isHeld(all []lock.Entry) bool { return len(all) > 0 && !all[0].Waits }
 
 // entryLine is an entry as JSON.
 type entryLine struct {
@@ -107,7 +93,7 @@ func (o *looking) show(w io.Writer, all []lock.Entry) error {
 		lines := bufio.NewWriter(w)
 		out := json.NewEncoder(lines)
 		for _, e := range all {
-			l := entryLine{Name: e.Name, State: stateOf(e), Owner: e.Owner, Client: e.Client, Left: e.Left.Seconds(), Token: e.Token}
+			l := entryLine{Name: withoutPassword(e.Name), State: stateOf(e), Owner: withoutPassword(e.Owner), Client: e.Client, Left: e.Left.Seconds(), Token: e.Token}
 			if !e.Since.IsZero() {
 				l.Since = &e.Since
 			}
@@ -177,8 +163,9 @@ func table(rows [][]string, terminal int, cuts ...int) string {
 	return string(text)
 }
 
-// plainText quotes a text that would garble a terminal.
+// plainText quotes a text that would garble a terminal, and hides a URL's password.
 func plainText(s string) string {
+	s = withoutPassword(s)
 	for _, r := range s {
 		if !strconv.IsPrint(r) || r == '"' || r == '\\' || r == utf8.RuneError {
 			return strconv.Quote(s)

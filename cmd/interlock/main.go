@@ -7,14 +7,18 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"runtime/debug"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/internal/torture"
+	_ "github.com/interlock-go/lock/mysql"
 )
 
 // Interlock's own exit codes. All others are COMMAND's.
@@ -42,11 +46,36 @@ func main() {
 	code := 0
 	root.AddCommand(newRun(&code), newStatus(&code), newList(&code), newWatch(&code), newBreak(&code), newDoctor(&code), newBench(&code), newTorture(&code), newMan())
 	addGuard(root, &code)
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return misuse{c, err} })
+	root.SetFlagErrorFunc(flagError)
+	args := os.Args[1:]
+	if len(args) > 0 && (args[0] == "help" || strings.HasPrefix(args[0], cobra.ShellCompRequestCmd)) {
+		for i, arg := range args { // these commands print their errors themselves
+			args[i] = urlsIn(arg).redact(arg)
+		}
+	}
 	if cmd, err := root.ExecuteC(); err != nil {
-		code = newReporter(jsonWanted(os.Args[1:]), false).misuse(cmd, err)
+		r := newReporter(jsonWanted(args), false)
+		r.secrets = urlsIn(args...)
+		code = r.misuse(cmd, err)
 	}
 	os.Exit(code)
+}
+
+// flagError drops the cause if a URL was given to the wrong flag: parsers quote arbitrary
+// parts of their input.
+func flagError(cmd *cobra.Command, err error) error {
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && len(urlsIn(bad.GetValue())) > 0 {
+		err = fmt.Errorf("--%s takes a value of type %s, not a URL", bad.GetFlag().Name, bad.GetFlag().Value.Type())
+	}
+	return misuse{cmd, err}
+}
+
+// noArgs refuses arguments to a command that takes its store from --url.
+func noArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return misuse{cmd, errors.New("unexpected argument: name the store with --url or LOCK_URL")}
+	}
+	return nil
 }
 
 // version returns the module's version, if go install built it, or the commit.

@@ -320,7 +320,7 @@ func TestMistakes(t *testing.T) {
 		code int
 		says string
 	}{
-		{"run n -- true", exitMisuse, "set LOCK_URL, or say --url redis://host:6379 (or --url file:// "},
+		{"list", exitMisuse, "set LOCK_URL, or say --url redis://host:6379 (or --url file:// "},
 		{"status n", exitMisuse, "--url"},
 		{"break --yes n", exitMisuse, "--url"},
 		{"doctor", exitMisuse, "or say redis://"},

@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -25,9 +24,13 @@ const runLong = `Run holds the lock NAME while COMMAND runs.
 It tries once, or waits for up to --wait. COMMAND gets the lock's name in LOCK_NAME
 and, if the store has fencing tokens, the token in LOCK_TOKEN. It runs in its own
 process group, to which interlock passes on the signals that it gets. When COMMAND
-ends, the lock is freed, even if processes that COMMAND started still run in the
-background. With --min-hold the store keeps the lock for longer. Files and Postgres
-cannot, so there interlock itself waits, until a signal ends it.
+exits by itself, the lock is freed, even if it left processes in the background. After
+a signal such as SIGTERM, the lock is held until those have exited too.
+
+With --min-hold the store keeps the lock for longer. Files, Postgres and MySQL cannot,
+so there interlock itself waits, until a signal ends it. --skip-if-done keeps the lock
+NAME:done in the same way, but only if COMMAND succeeded. Later runs with that flag
+find it, and exit with 0.
 
 With --slots 5 up to five commands run at a time, over all hosts. Each has another
 LOCK_SLOT, from 0 to 4, and none has a token.
@@ -40,17 +43,18 @@ killed, COMMAND is killed too, and --min-hold no longer counts. If interlock is
 stopped, as by Ctrl-Z, it cannot renew the lock, and COMMAND is killed within the TTL.
 Locks in files have no time limit: there a stopped interlock keeps the lock.
 
-The store is --url, or else LOCK_URL. file:// has locks of this user on this host. For
-several users, name a directory to which all may write, as in file:///var/lib/locks. Put a
-password into LOCK_URL, since everybody on the host can see arguments. COMMAND gets
-LOCK_URL in its environment only if that contains no password.
+The store is --url, or LOCK_URL, or that of an enclosing run, or else, with a warning,
+file://, which has locks of this user on this host. For several users, name a directory
+to which all may write, as in file:///var/lib/locks. Put a password into LOCK_URL, since
+everybody on the host can see arguments. COMMAND gets a LOCK_URL with a password only
+with --export-url.
 
 Exit codes: COMMAND's own, or 128 + n if signal n ended it, or interlock's:
    64  a mistake in the arguments or the URL
    69  the store did not answer, or refused
    71  the operating system refused what interlock needs
-   75  someone else has the lock
-   79  the lock was lost, and COMMAND was ended or had succeeded
+   75  someone else has the lock (see --conflict-exit-code)
+   79  the lock was lost, and COMMAND was ended or had succeeded; or --max-hold ended it
   126  COMMAND cannot be executed
   127  COMMAND was not found`
 
@@ -65,6 +69,10 @@ type runOptions struct {
 	owner   string
 	json    bool
 	quiet   bool
+
+	conflictCode int
+	skipIfDone   time.Duration
+	exportURL    bool
 }
 
 func newRun(code *int) *cobra.Command {
@@ -78,12 +86,11 @@ func newRun(code *int) *cobra.Command {
   LOCK_URL=redis://10.0.0.5:6379 interlock run --ttl 15s --min-hold 1m cron:mail -- mail-queue`,
 		Args: checkRunArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.chooseStore(cmd, args[0]); err != nil {
+				return err
+			}
 			if err := o.check(cmd); err != nil {
 				return misuse{cmd, err}
-			}
-			var err error
-			if o.url, err = storeURL(cmd, o.url); err != nil {
-				return err
 			}
 			*code = o.run(cmd, args[0], args[1:])
 			return nil
@@ -91,15 +98,18 @@ func newRun(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringVar(&o.url, "url", "", "the store, such as redis://host:6379 (default $LOCK_URL)")
+	f.StringVar(&o.url, "url", "", "the store, such as redis://host:6379 (default $LOCK_URL, else file://)")
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
 	f.DurationVar(&o.ttl, "ttl", 0, "how long a dead holder blocks others (default 30s, or the URL's)")
 	f.DurationVar(&o.minHold, "min-hold", 0, "hold the lock for at least this long, even if COMMAND ends sooner")
 	f.DurationVar(&o.maxHold, "max-hold", 0, "end COMMAND if it still runs after this time")
+	f.DurationVar(&o.skipIfDone, "skip-if-done", 0, "after COMMAND has succeeded, skip it for this long")
+	f.IntVarP(&o.conflictCode, "conflict-exit-code", "E", exitHeld, "the exit code if someone else has the lock")
+	f.BoolVar(&o.exportURL, "export-url", false, "give COMMAND the store in LOCK_URL, with its password")
 	f.IntVar(&o.slots, "slots", 1, "how many may hold the lock at a time, on stores that have slots")
 	f.StringVar(&o.owner, "owner", "", "a label that others see (default HOST:PID)")
 	f.BoolVar(&o.json, "json", false, "log as JSON, on standard error")
-	f.BoolVarP(&o.quiet, "quiet", "q", false, "print nothing if someone else has the lock")
+	f.BoolVarP(&o.quiet, "quiet", "q", false, "print nothing if someone else has the lock, or the job is done")
 	return cmd
 }
 
@@ -119,14 +129,46 @@ func checkRunArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// check refuses durations that are not positive, or contradict each other.
+// chooseStore sets o.url, and the holds that the URL has and no flag overrides.
+func (o *runOptions) chooseStore(cmd *cobra.Command, name string) (err error) {
+	if o.url, err = storeURL(cmd, o.url); errors.Is(err, errNoStore) {
+		if isNested(name) {
+			return misuse{cmd, errors.New("the store of the enclosing run is unknown: set LOCK_URL or --url")}
+		}
+		if len(passwordsIn(name)) > 0 { // the URL was typed in place of NAME
+			return err
+		}
+		o.url = "file://"
+		newReporter(o.json, false).warn("default-store", "warning: no --url or LOCK_URL, so the lock covers only this user on this host; use --url file:// if that is intended")
+	} else if err != nil {
+		return err
+	}
+	if u, err := driver.ParseURL(o.url); err == nil { // else Open reports it
+		if !cmd.Flags().Changed("min-hold") {
+			o.minHold = u.Duration("min_hold", 0)
+		}
+		if !cmd.Flags().Changed("max-hold") {
+			o.maxHold = u.Duration("max_hold", 0)
+		}
+	}
+	return nil
+}
+
+// check refuses flags that are out of range, or contradict each other.
 func (o *runOptions) check(cmd *cobra.Command) error {
-	for name, d := range map[string]time.Duration{"ttl": o.ttl, "min-hold": o.minHold, "max-hold": o.maxHold} {
+	for name, d := range map[string]time.Duration{"ttl": o.ttl, "min-hold": o.minHold, "max-hold": o.maxHold, "skip-if-done": o.skipIfDone} {
 		if cmd.Flags().Changed(name) && d <= 0 {
 			return fmt.Errorf("--%s %v is not positive", name, d)
 		}
 	}
-	if o.minHold > 0 && o.maxHold > 0 && o.minHold > o.maxHold {
+	switch {
+	case o.conflictCode < 0 || o.conflictCode > 255:
+		return fmt.Errorf("--conflict-exit-code %d is not between 0 and 255", o.conflictCode)
+	case o.skipIfDone > 0 && o.slots != 1:
+		return errors.New("--skip-if-done needs an exclusive lock: remove --slots")
+	case o.skipIfDone > 0 && o.minHold > 0:
+		return errors.New("--skip-if-done replaces --min-hold and min_hold, which would also skip the retry of a failed job")
+	case o.maxHold > 0 && o.minHold > o.maxHold:
 		return fmt.Errorf("--min-hold %v is longer than --max-hold %v", o.minHold, o.maxHold)
 	}
 	return nil
@@ -148,6 +190,10 @@ func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
 	}
 	renewed := make(chan struct{}, 1)
 	locker, h, err := o.acquire(ctx, r, name, o.options(r, renewed))
+	done := false
+	if err == nil && o.skipIfDone > 0 {
+		done, err = o.marker(locker, name).isSet(ctx)
+	}
 	passOn := notifyPassedOn()
 	if s := interrupted(); s != nil {
 		if locker != nil {
@@ -160,24 +206,43 @@ func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
 		if locker != nil {
 			_ = locker.Close()
 		}
-		return notAcquired(r, cmd, err)
+		if code := notAcquired(r, cmd, err); code != exitHeld {
+			return code
+		}
+		return o.conflictCode
+	}
+	if done {
+		_ = locker.Close()
+		r.skipped("done", fmt.Sprintf("skipped: another run of %q has succeeded", name))
+		return 0
 	}
 
 	token, _ := h.Token()
 	r.note("acquired", "name", name, "token", int64(token), "ttl", h.TTL().String())
+	env, cleanup := o.environment(h)
 	j := job{
-		handle: h, argv: argv, env: environment(name, token, h.Slot()), grace: killGrace(h),
+		handle: h, argv: argv, env: env, grace: killGrace(h.TTL()), limit: o.maxHold,
 		renewed: renewed, signals: passOn, report: r,
 	}
 	end := j.run()
+	cleanup()
 	if end.survivors {
 		// Processes may still run under the lock, so leave it to expire.
 		r.fail("os", "the processes of COMMAND do not end; the lock is not freed by interlock")
+		if end.told {
+			return exitLost
+		}
 		return exitOS
 	}
 	if end.atOnce { // do not wait for a store that may be away
-		r.fail("lost", lossText(name, h.Err(), true))
+		r.fail("lost", o.lossText(name, h.Err(), end))
 		return exitLost
+	}
+	// A COMMAND that was asked to stop may exit with 0 before its work is done.
+	if o.skipIfDone > 0 && end.code == 0 && end.err == nil && !end.told && !end.asked {
+		if err := o.marker(locker, name).set(h.Context()); err != nil {
+			r.warn("done", "COMMAND succeeded, but may run again: "+err.Error())
+		}
 	}
 	code := o.finish(r, locker, h, end, passOn)
 	if end.interrupted {
@@ -200,7 +265,7 @@ func (o *runOptions) finish(r *reporter, locker lock.Locker, h *lock.Handle, end
 	case end.err != nil:
 		r.fail("os", end.err.Error())
 	case lost, end.told:
-		r.fail("lost", lossText(h.Name(), err, end.told))
+		r.fail("lost", o.lossText(h.Name(), err, end))
 	case err != nil:
 		r.warn("release", err.Error())
 	}
@@ -216,12 +281,15 @@ func (o *runOptions) finish(r *reporter, locker lock.Locker, h *lock.Handle, end
 }
 
 // lossText returns why the lock was lost, and whether COMMAND was ended.
-func lossText(name string, err error, told bool) string {
+func (o *runOptions) lossText(name string, err error, end ending) string {
+	if end.timedOut {
+		return fmt.Sprintf("lock %q reached --max-hold %v; COMMAND was ended", name, o.maxHold)
+	}
 	text := fmt.Sprintf("lock %q could not be renewed in time", name)
 	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
 		text = lostErr.Error()
 	}
-	if told {
+	if end.told {
 		return text + "; COMMAND was ended"
 	}
 	return text
@@ -233,6 +301,7 @@ type job struct {
 	argv    []string
 	env     []string
 	grace   time.Duration   // from SIGTERM to SIGKILL
+	limit   time.Duration   // from the start to SIGTERM; 0 for none
 	renewed <-chan struct{} // gets a value after each renewal
 	signals chan os.Signal  // to pass on to COMMAND
 	report  *reporter
@@ -242,6 +311,7 @@ type job struct {
 type ending struct {
 	code        int
 	told        bool  // it was ended because of the lock
+	timedOut    bool  // and the reason was --max-hold
 	err         error // it could not be started or supervised
 	survivors   bool  // some of its processes would not end
 	atOnce      bool  // what it has started ends only with interlock, and the lock is lost
@@ -255,38 +325,12 @@ func findCommand(r *reporter, command string) int {
 	case err == nil:
 		return 0
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		r.fail("command", err.Error())
+		r.fail("command", urlsIn(command).redact(err.Error()))
 		return exitNotFound
 	default:
-		r.fail("command", err.Error())
+		r.fail("command", urlsIn(command).redact(err.Error()))
 		return exitNotExecutable
 	}
-}
-
-// environment returns the command's environment: interlock's own, with the lock's name,
-// slot and token, but without a LOCK_URL that contains a password.
-func environment(name string, token lock.Token, slot int) []string {
-	var env []string
-	for _, v := range os.Environ() {
-		variable, value, _ := strings.Cut(v, "=")
-		if variable != "LOCK_NAME" && variable != "LOCK_TOKEN" && variable != "LOCK_SLOT" && (variable != "LOCK_URL" || !hasPassword(value)) {
-			env = append(env, v)
-		}
-	}
-	env = append(env, "LOCK_NAME="+name, "LOCK_SLOT="+strconv.Itoa(slot))
-	if token > 0 {
-		env = append(env, "LOCK_TOKEN="+strconv.FormatInt(int64(token), 10))
-	}
-	return env
-}
-
-func hasPassword(url string) bool {
-	u, err := driver.ParseURL(url)
-	if err != nil {
-		return true // there may be one
-	}
-	_, has := u.Password()
-	return has || strings.Contains(strings.ToLower(url), "password=")
 }
 
 // closeUnless closes the Locker, which can take as long as --min-hold on a store that frees
@@ -332,15 +376,10 @@ func ends(s os.Signal) bool {
 	return slices.Contains(endingSignals, s)
 }
 
-// killGrace returns the time from SIGTERM to SIGKILL if a lock is not renewed, or reaches
-// its maximum time.
-func killGrace(h *lock.Handle) time.Duration {
-	grace := min(h.TTL()/4, 10*time.Second)
-	if d := h.Deadline(); !d.IsZero() {
-		grace = min(grace, max(0, time.Until(d))/4)
-	}
-	return grace
-}
+const maxKillGrace = 10 * time.Second
+
+// killGrace returns the time from SIGTERM to SIGKILL, for a TTL or for --max-hold.
+func killGrace(d time.Duration) time.Duration { return min(d/4, maxKillGrace) }
 
 // killMargin returns how long before the end of trust the group gets SIGKILL: on a busy
 // machine it may take a while until the processes are dead.

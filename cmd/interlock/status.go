@@ -145,7 +145,7 @@ func newWatch(code *int) *cobra.Command {
 					switch {
 					case what == "":
 					case o.json && len(all) == 0:
-						err = json.NewEncoder(out).Encode(entryLine{Name: args[0], State: state})
+						err = json.NewEncoder(out).Encode(entryLine{Name: withoutPassword(args[0]), State: state})
 					case o.json:
 						err = o.show(out, all)
 					default:

@@ -48,13 +48,17 @@ func newTorture(code *int) *cobra.Command {
 		Short:   "Test the locks of a store while processes and connections fail",
 		Long:    tortureLong,
 		Example: "  interlock torture --url redis://localhost:6379 --for 1m --html history.html",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			named := o.URL != ""
 			var err error
 			if o.URL, err = storeURL(cmd, o.URL); err != nil {
 				return err
 			}
+			if o.URL, err = withoutParams(o.URL, holdParams...); err != nil {
+				return err
+			}
+			o.Logger = newReporter(false, false).logger()
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = rand.Uint64()
 			}

@@ -26,4 +26,8 @@ type news struct {
 	Signal  int    `json:"signal,omitempty"`  // then: the signal that ended it
 	Told    bool   `json:"told,omitempty"`    // then: the guard had sent SIGTERM or SIGKILL because of the lock
 	Err     string `json:"err,omitempty"`     // then: why it was not started
+
+	TimedOut   bool `json:"timed_out,omitempty"`   // with Told: the reason was --max-hold
+	Survivors  bool `json:"survivors,omitempty"`   // with Ended: processes outlived SIGKILL
+	GroupEnded bool `json:"group_ended,omitempty"` // COMMAND's process group is empty, and its ID may be reused
 }

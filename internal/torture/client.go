@@ -177,8 +177,8 @@ func (c *client) measure(ctx context.Context) {
 }
 
 func (c *client) open(ctx context.Context) lock.Locker {
-	for ctx.Err() == nil {
-		opening, cancel := context.WithTimeout(ctx, 10*time.Second)
+	for timeout := 10 * time.Second; ctx.Err() == nil; timeout = openTimeout { // a fault may have silenced the first connection
+		opening, cancel := context.WithTimeout(ctx, timeout)
 		l, err := lock.Open(opening, c.URL, lock.TTL(c.TTL))
 		cancel()
 		if err == nil {

@@ -17,8 +17,10 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -33,6 +35,8 @@ type Options struct {
 	For  time.Duration // at least a second; the end takes some seconds more
 	Seed uint64        // of all random numbers. The same seed does the same things at about the same times
 	TTL  time.Duration // of the locks. If 0, 2 s or the store's shortest TTL, whichever is longer
+
+	Logger *slog.Logger // gets the store's warnings; may be nil
 
 	// Servers are faults of the store's servers, for tests that run their own servers. Late
 	// is how many servers may answer late at the same time.
@@ -73,7 +77,8 @@ const (
 	perClient = 3 // callers in each
 	slots     = 3 // of the lock that has slots
 
-	stopWithin = 2 * time.Second // how long a leader may work on after a loss
+	stopWithin  = 2 * time.Second  // how long a leader may work on after a loss
+	openTimeout = 30 * time.Second // leaves time for several slow DNS look-ups
 )
 
 // Run tortures the locks of a store until o.For has passed or ctx has ended. The names of
@@ -87,9 +92,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		return nil, fmt.Errorf("%w: to torture for %v (at least 1s)", lock.ErrInvalid, o.For)
 	}
 	o.oneProcess = o.oneProcess || strings.HasPrefix(o.URL, "memory:")
-	opening, cancel := context.WithTimeout(ctx, 10*time.Second)
+	opening, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	l, err := lock.Open(opening, o.URL)
+	l, err := lock.Open(opening, o.URL, lock.Logger(cmp.Or(o.Logger, slog.New(slog.DiscardHandler))))
 	if err != nil {
 		return nil, err
 	}

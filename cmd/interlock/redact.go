@@ -1,0 +1,98 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// A URL can be typed in place of any argument, and error messages repeat arguments.
+
+// secret is text to hide wherever it follows prefix.
+type secret struct{ prefix, text, mask string }
+
+// secrets are the parts of some arguments that must not be printed.
+type secrets []secret
+
+const mask = "xxxxx"
+
+var (
+	urlPassword = regexp.MustCompile(`(?s):/.*?(.:)(.+@)`)
+	dsnPassword = regexp.MustCompile(`(?s)(.?:)(.+@)(?:tcp|unix)\(`)
+	secretParam = regexp.MustCompile(`(?is)(password=|[?&]\w*(?:pass|passwd|pwd|secret|token|auth)=)(.+)`)
+	afterScheme = regexp.MustCompile(`(?s)(:/+|//)([^/].*)`)
+	beforeAt    = regexp.MustCompile(`(?s)(:)(.+@)`)
+)
+
+// argumentSecrets are the passwords in this process's arguments.
+var argumentSecrets = passwordsIn(os.Args[1:]...)
+
+// passwordsIn finds the passwords of URLs and DSNs. It leaves a lock name such as
+// "mail:ann@example.com" alone.
+func passwordsIn(args ...string) secrets {
+	return findSecrets(args, urlPassword, dsnPassword, secretParam)
+}
+
+// urlsIn finds everything that may be part of a URL. In a malformed one, any part may be
+// the password.
+func urlsIn(args ...string) secrets {
+	return findSecrets(args, afterScheme, beforeAt, urlPassword, secretParam)
+}
+
+func findSecrets(args []string, patterns ...*regexp.Regexp) secrets {
+	var all secrets
+	for _, arg := range args {
+		if !strings.ContainsAny(arg, "@=/") {
+			continue
+		}
+		for _, pattern := range patterns {
+			if m := pattern.FindStringSubmatch(arg); m != nil {
+				s := secret{m[1], m[2], mask}
+				if strings.HasSuffix(s.text, "@") {
+					s.mask += "@"
+				}
+				all = append(all, s)
+			}
+		}
+	}
+	return all
+}
+
+// redact hides the secrets in text, also where they are quoted or truncated.
+func (all secrets) redact(text string) string {
+	for _, s := range all {
+		quoted := strconv.Quote(s.text)
+		var b strings.Builder
+		for {
+			before, after, found := strings.Cut(text, s.prefix)
+			b.WriteString(before)
+			if !found {
+				break
+			}
+			b.WriteString(s.prefix)
+			n := max(matchLen(after, s.text), matchLen(after, quoted[1:len(quoted)-1]))
+			if n > 0 {
+				b.WriteString(s.mask)
+			}
+			text = after[n:]
+		}
+		text = b.String()
+	}
+	return text
+}
+
+// matchLen returns how many bytes at the start of text are secret, or a truncated secret.
+func matchLen(text, secret string) int {
+	n := 0
+	for n < len(text) && n < len(secret) && text[n] == secret[n] {
+		n++
+	}
+	if n == len(secret) || n == len(text) || strings.ContainsRune(`"\ `, rune(text[n])) || strings.HasPrefix(text[n:], "…") {
+		return n
+	}
+	return 0
+}
+
+// withoutPassword hides the password of a name or label that is a URL.
+func withoutPassword(s string) string { return passwordsIn(s).redact(s) }
