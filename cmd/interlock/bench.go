@@ -2,18 +2,24 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/evaluate"
 	"github.com/interlock-go/lock/internal/torture"
 )
 
@@ -23,7 +29,7 @@ what each store promises.
 The stores take turns, in rounds. For each store bench measures Acquire and Release
 with one caller, the same with many callers that use different names, the hand-off
 from one client to another, many callers that want the same name, and for how long a
-killed holder blocks the others.
+killed holder blocks the others. It repeats the first two with fencing tokens.
 
 The names of its locks begin with "bench/", and none is left. Compare the ratios
 between stores, not the times, and only of stores that promise the same: see the first
@@ -34,7 +40,8 @@ Exit codes: 0, or
    69  a store did not answer, or failed`
 
 func newBench(code *int) *cobra.Command {
-	var w torture.Work
+	var w evaluate.Options
+	var urls []string
 	var page string
 	var asJSON bool
 	cmd := &cobra.Command{
@@ -42,16 +49,16 @@ func newBench(code *int) *cobra.Command {
 		Short:   "Compare the locks of several stores",
 		Long:    benchLong,
 		Example: "  interlock bench --url redis://localhost:6379 --url etcd://localhost:2379 --html report.html",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if len(w.URLs) == 0 {
+			if len(urls) == 0 {
 				url, err := storeURL(cmd, "")
 				if err != nil {
 					return err
 				}
-				w.URLs = []string{url}
+				urls = []string{url}
 			}
-			err := compare(cmd.OutOrStdout(), w, page, asJSON)
+			err := compare(cmd.OutOrStdout(), urls, w, page, asJSON)
 			if errors.Is(err, lock.ErrInvalid) {
 				return misuse{cmd, err}
 			}
@@ -64,7 +71,7 @@ func newBench(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringArrayVar(&w.URLs, "url", nil, "a store, such as redis://host:6379; may be given several times (default $LOCK_URL)")
+	f.StringArrayVar(&urls, "url", nil, "a store, such as redis://host:6379; may be given several times (default $LOCK_URL)")
 	f.IntVar(&w.Rounds, "rounds", 7, "how many rounds")
 	f.DurationVar(&w.For, "for", 60*time.Millisecond, "how long each measurement takes in each round")
 	f.IntVar(&w.Callers, "callers", 16, "how many callers the measurements with many callers have")
@@ -74,7 +81,7 @@ func newBench(code *int) *cobra.Command {
 	return cmd
 }
 
-func compare(out io.Writer, w torture.Work, html string, asJSON bool) error {
+func compare(out io.Writer, urls []string, w evaluate.Options, html string, asJSON bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	page, err := openPage(html)
@@ -86,25 +93,69 @@ func compare(out io.Writer, w torture.Work, html string, asJSON bool) error {
 	if isTerminal(os.Stderr) {
 		w.Progress = func(what string) { fmt.Fprint(os.Stderr, "\r\x1b[K", what) }
 	}
-	r, err := torture.Compare(ctx, w)
+	r, err := measure(ctx, urls, w)
 	w.Progress("")
 	if err != nil {
 		return err
 	}
 	if asJSON {
-		err = json.NewEncoder(out).Encode(r)
+		err = json.NewEncoder(out).Encode(newBenchReport(r))
 	} else {
 		err = r.Write(out)
 	}
 	if page != nil {
-		err = errors.Join(err, page.Truncate(0), writePage(page, r))
+		err = errors.Join(err, page.Truncate(0), writePage(page, newBenchReport(r)))
 	}
-	for _, x := range r.Stores {
-		if x.Err != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", x.Name, x.Err))
+	for _, x := range r.Results {
+		if x.Failed != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", x.Name, x.Failed))
 		}
 	}
 	return err
+}
+
+// measure opens two Lockers on each store, and returns the results in the order of urls.
+func measure(ctx context.Context, urls []string, o evaluate.Options) (*evaluate.Report, error) {
+	var names []string
+	lockers, urlOf := map[string]lock.Locker{}, map[string]string{}
+	o.Peers, o.Servers = map[string]lock.Locker{}, map[string]string{}
+	for _, given := range urls {
+		url, err := withoutParams(given, holdParams...)
+		if err != nil {
+			return nil, err
+		}
+		l, err := openStore(ctx, url)
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		peer, err := openStore(ctx, url, lock.Logger(slog.New(slog.DiscardHandler)))
+		if err != nil {
+			return nil, err
+		}
+		defer peer.Close()
+		name := l.Guarantees().Backend
+		for n := 2; lockers[name] != nil; n++ {
+			name = fmt.Sprintf("%s-%d", l.Guarantees().Backend, n)
+		}
+		names, lockers[name], o.Peers[name], urlOf[name] = append(names, name), l, peer, url
+		if u, err := driver.ParseURL(url); err == nil && len(u.Hosts) > 0 {
+			o.Servers[name] = strings.Join(u.Hosts, ", ")
+		}
+	}
+	o.Prefix = "bench/" + strings.ToLower(rand.Text()[:10]) + "/"
+	o.Kill = func(ctx context.Context, locker, name string, ttl time.Duration) (func() error, error) {
+		if lockers[locker].Guarantees().Backend == "memory" { // no other process sees its locks
+			return nil, errors.ErrUnsupported
+		}
+		return torture.StartHolder(ctx, urlOf[locker], name, ttl)
+	}
+	r, err := evaluate.Compare(ctx, lockers, o)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(r.Results, func(a, b evaluate.Result) int { return slices.Index(names, a.Name) - slices.Index(names, b.Name) })
+	return r, nil
 }
 
 // openPage opens the file of --html, if it is set. It is called before the work, so that

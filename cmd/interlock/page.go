@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"html/template"
 	"io"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/go-analyze/charts"
 
+	"github.com/interlock-go/lock/evaluate"
 	"github.com/interlock-go/lock/internal/torture"
 )
 
@@ -23,7 +23,7 @@ var pageTemplate = template.Must(template.New("page").Parse(pageSource))
 
 // store is one store on the page.
 type store struct {
-	*torture.Costs
+	*benchResult
 	Color int // of the page's
 	Facts []fact
 	Chart template.HTML // who held the lock
@@ -33,23 +33,30 @@ type fact struct{ What, Value string }
 
 // writePage writes a report as a single self-contained page. The charts use the page's
 // colours for text and lines, so that they follow its light and dark modes.
-func writePage(w io.Writer, r *torture.Comparison) error {
+func writePage(w io.Writer, r *benchReport) error {
 	page := struct {
 		Made                   string
 		Stores                 []store
 		Latency, Rates, Deaths template.HTML
-	}{Made: fmt.Sprintf("%s · %s/%s, %d processors · %d rounds of %v", time.Now().Format("2 January 2006"),
-		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), r.Rounds, r.For)}
+	}{Made: fmt.Sprintf("%s · %s · %d rounds of %v", time.Now().Format("2 January 2006"),
+		r.Host, r.Rounds, r.For)}
 	for i, x := range r.Stores {
-		s := store{Costs: x, Color: i % len(colors), Facts: []fact{
-			{"Fencing tokens", x.Guarantees.Fencing.String()},
-			{"A dead holder's lock ends by", x.Guarantees.Ends.String()},
-			{"Waiters", map[bool]string{true: "first come, first served", false: "in no promised order"}[x.Guarantees.FIFO]},
-			{"Faults that do no harm", x.Guarantees.Survives.String()},
+		s := store{benchResult: x, Color: i % len(colors), Facts: []fact{
+			{"Fencing tokens", x.Fencing.String()},
+			{"A dead holder's lock ends by", x.EndsBy},
+			{"Waiters", map[bool]string{true: "first come, first served", false: "in no promised order"}[x.FIFO]},
+			{"Faults that do no harm", x.Survives},
 			{"Acquire and Release", x.P50.String()},
-			{fmt.Sprintf("A second, by %d callers", r.Callers), fmt.Sprintf("%.0f", x.Many())},
+			{fmt.Sprintf("A second, by %d callers", r.Callers), fmt.Sprintf("%.0f", x.Many)},
 			{"From one holder to the next", x.HandOff.String()},
 		}}
+		if x.TokenP50 > 0 {
+			s.Facts = append(s.Facts, fact{"Acquire and Release, with a token", x.TokenP50.String()},
+				fact{"A second, with tokens", fmt.Sprintf("%.0f", x.TokenMany)})
+		}
+		if x.Server != "" {
+			s.Facts = append(s.Facts, fact{"Server", x.Server})
+		}
 		if len(x.Turns) > 0 {
 			var err error
 			if s.Chart, err = turns(x.Turns, colors[i%len(colors)]); err != nil {
@@ -59,7 +66,7 @@ func writePage(w io.Writer, r *torture.Comparison) error {
 		page.Stores = append(page.Stores, s)
 	}
 	var err error
-	if page.Latency, err = bars(r.Stores, []string{"half are faster", "99 of 100 are faster"}, func(x *torture.Costs) []torture.Seconds {
+	if page.Latency, err = bars(r.Stores, []string{"half are faster", "99 of 100 are faster"}, func(x *benchResult) []torture.Seconds {
 		return []torture.Seconds{x.P50, x.P99}
 	}); err != nil {
 		return err
@@ -67,7 +74,7 @@ func writePage(w io.Writer, r *torture.Comparison) error {
 	if page.Rates, err = rates(r.Stores); err != nil {
 		return err
 	}
-	if page.Deaths, err = bars(r.Stores, []string{"blocked", "TTL"}, func(x *torture.Costs) []torture.Seconds {
+	if page.Deaths, err = bars(r.Stores, []string{"blocked", "TTL"}, func(x *benchResult) []torture.Seconds {
 		return []torture.Seconds{x.Recovery, x.TTL}
 	}); err != nil {
 		return err
@@ -107,7 +114,7 @@ func draw(height int, f func(p *charts.Painter) error) (template.HTML, error) {
 }
 
 // bars draws two bars for each store.
-func bars(results []*torture.Costs, legend []string, of func(*torture.Costs) []torture.Seconds) (template.HTML, error) {
+func bars(results []*benchResult, legend []string, of func(*benchResult) []torture.Seconds) (template.HTML, error) {
 	values := make([][]float64, len(legend))
 	var names []string
 	for _, x := range slices.Backward(results) { // the first at the top
@@ -138,7 +145,7 @@ func bars(results []*torture.Costs, legend []string, of func(*torture.Costs) []t
 }
 
 // rates draws a line for each store: how much more callers get done.
-func rates(results []*torture.Costs) (template.HTML, error) {
+func rates(results []*benchResult) (template.HTML, error) {
 	var values [][]float64
 	var names, callers []string
 	for _, x := range results {
@@ -165,7 +172,7 @@ func rates(results []*torture.Costs) (template.HTML, error) {
 }
 
 // turns draws who held the lock: a row for each caller, a box for each hold.
-func turns(all []torture.Turn, color charts.Color) (template.HTML, error) {
+func turns(all []evaluate.Turn, color charts.Color) (template.HTML, error) {
 	const left, right, row = 62, 432, 18
 	callers := 0
 	for _, h := range all {

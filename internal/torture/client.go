@@ -85,8 +85,8 @@ func start(heard func(event)) (*child.Process, error) {
 // newPrefix returns a random start for the names of all locks.
 func newPrefix(what string) string { return what + strings.ToLower(cryptorand.Text()[:10]) + "/" }
 
-// Client takes locks until it is told to end, or killed, if Run or Compare have started
-// this process. Otherwise it returns at once. A program that calls Run or Compare must
+// Client takes locks until it is told to end, or killed, if Run or StartHolder have started
+// this process. Otherwise it returns at once. A program that calls Run or StartHolder must
 // call it first.
 func Client() {
 	if os.Getenv(clientEnv) == "" {

@@ -3,17 +3,12 @@
 //
 // docs/faults.md says what happens, and what is judged.
 //
-// # What locks cost
-//
-// [Compare] measures the costs of several stores' locks with the same work, while nothing
-// breaks.
-//
 // # Files
 //
 // client.go and caller.go are what the processes do. storm.go starts them, fault.go
 // breaks things, and number.go keeps the numbers. history.go has what was seen, model.go
 // what a perfect lock does, and verdict.go the judgement. report.go and page.go write the
-// results. compare.go compares stores.
+// results. holder.go starts a holder for a benchmark to kill.
 package torture
 
 import (

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/evaluate"
+	"github.com/interlock-go/lock/internal/torture"
+)
+
+// benchReport is an [evaluate.Report] as --json and --html show it.
+type benchReport struct {
+	Host    string         `json:"host"`
+	Rounds  int            `json:"rounds"`
+	For     time.Duration  `json:"-"`
+	Callers int            `json:"callers"`
+	Stores  []*benchResult `json:"stores"`
+}
+
+type benchResult struct {
+	Name      string          `json:"name"`
+	Server    string          `json:"server,omitempty"`
+	TTL       torture.Seconds `json:"ttl_seconds"`
+	P50       torture.Seconds `json:"p50_seconds"`
+	P99       torture.Seconds `json:"p99_seconds"`
+	Rates     []evaluate.Rate `json:"own_names"`
+	OneName   float64         `json:"one_name_per_second"`
+	Jain      float64         `json:"one_name_fairness"`
+	Longest   torture.Seconds `json:"one_name_longest_wait_seconds"`
+	HandOff   torture.Seconds `json:"hand_off_seconds"`
+	Recovery  torture.Seconds `json:"recovery_seconds"`
+	TokenP50  torture.Seconds `json:"token_p50_seconds,omitempty"`
+	TokenP99  torture.Seconds `json:"token_p99_seconds,omitempty"`
+	TokenMany float64         `json:"token_own_names_per_second,omitempty"`
+	Fencing   lock.Fencing    `json:"fencing"`
+	EndsBy    string          `json:"ends_by"`
+	FIFO      bool            `json:"fifo"`
+	Survives  string          `json:"survives"`
+	Err       string          `json:"error,omitempty"`
+	Many      float64         `json:"-"`
+	Turns     []evaluate.Turn `json:"-"`
+}
+
+func newBenchReport(r *evaluate.Report) *benchReport {
+	type seconds = torture.Seconds
+	b := &benchReport{Host: r.Host, Rounds: r.Options.Rounds, For: r.Options.For, Callers: r.Options.Callers}
+	for _, x := range r.Results {
+		g := x.Guarantees
+		s := &benchResult{
+			Name: x.Name, Server: r.Options.Servers[x.Name], TTL: seconds(x.TTL),
+			P50: seconds(x.P50), P99: seconds(x.P99), Many: x.Many, Rates: r.Rates[x.Name],
+			OneName: x.OneName, Jain: x.Jain, Longest: seconds(x.LongestOne), Turns: r.Turns[x.Name],
+			HandOff: seconds(x.HandOff), Recovery: seconds(x.Recovery),
+			TokenP50: seconds(x.TokenP50), TokenP99: seconds(x.TokenP99), TokenMany: x.TokenMany,
+			Fencing: g.Fencing, EndsBy: g.Ends.String(), FIFO: g.FIFO, Survives: g.Survives.String(),
+		}
+		if x.Failed != nil {
+			s.Err = x.Failed.Error()
+		}
+		b.Stores = append(b.Stores, s)
+	}
+	return b
+}

@@ -1,0 +1,163 @@
+// Package evaluate benchmarks several Lockers with the same workload, and reports the
+// results beside their guarantees. The command interlock bench runs it.
+//
+//	report, err := evaluate.Compare(ctx, map[string]lock.Locker{"redis": a, "etcd": b}, evaluate.Options{})
+//	…
+//	fmt.Print(report)
+//
+// The Lockers take turns, in rounds, so that other load on the machine affects them alike.
+// Compare ratios, not absolute times, and only between Lockers whose guarantees you accept.
+package evaluate
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/interlock-go/lock"
+)
+
+// Options configure [Compare]. The zero value takes about five seconds for each Locker.
+type Options struct {
+	Rounds  int           // 7 if 0
+	For     time.Duration // how long each measurement takes in a round; 60 ms if 0
+	Callers int           // goroutines in the concurrent measurements; 16 if 0
+
+	// TTL is the locks' time to live. If 0, it is 2 s, or the nearest that a Locker allows.
+	TTL time.Duration
+
+	// Prefix begins the names of all locks. If empty, it is "evaluate/" and a random text.
+	Prefix string
+
+	// Peers are second Lockers on the same stores, under the same names. Hand-off and
+	// contention are measured between the two. Without a peer they are measured between
+	// goroutines of one Locker, which queue locally before they ask the store.
+	Peers map[string]lock.Locker
+
+	// Kill, if not nil, starts a process that holds the lock name, and returns a function
+	// that crashes it. It is called once for each Locker, to measure Recovery. Return
+	// [errors.ErrUnsupported] to skip a Locker.
+	Kill func(ctx context.Context, locker, name string, ttl time.Duration) (kill func() error, err error)
+
+	// Progress, if not nil, is called before each step with its description.
+	Progress func(what string)
+
+	// Servers tells the report's readers where each Locker's store runs. It is printed, so
+	// leave passwords out.
+	Servers map[string]string
+}
+
+// Result has the measurements of one Locker. A pair is an Acquire and its Release.
+type Result struct {
+	Name       string
+	Guarantees lock.Guarantees
+	TTL        time.Duration
+
+	P50, P99   time.Duration // of an uncontended pair by one caller
+	Many       float64       // pairs a second by Options.Callers, each with its own name
+	OneName    float64       // pairs a second by Options.Callers that all want one name
+	Jain       float64       // Jain's fairness index among those: 1, or 1/Callers if one had every turn
+	LongestOne time.Duration // the longest wait among those
+	HandOff    time.Duration // from the start of Release to the return of a waiter's Acquire, the median
+	Recovery   time.Duration // from a holder's death to the grant to a waiter
+
+	Failed error // the last error; what could not be measured is 0
+
+	// P50, P99 and Many with [lock.WithToken], which the other measurements do not pass.
+	// They are 0 if the Locker has no fencing tokens.
+	TokenP50, TokenP99 time.Duration
+	TokenMany          float64
+}
+
+// Report is the result of [Compare].
+type Report struct {
+	Options Options  // with the defaults filled in
+	Results []Result // sorted by name
+
+	Host  string            // the name, platform and CPU count of the measuring machine
+	Rates map[string][]Rate // by Locker: Result.Many for 1, 2, 4, … callers
+	Turns map[string][]Turn // by Locker: a sample of contended holds, in order
+}
+
+// Rate is the throughput of some callers, each with its own name.
+type Rate struct {
+	Callers   int     `json:"callers"`
+	PerSecond float64 `json:"per_second"`
+}
+
+// Turn is one hold of a contended lock.
+type Turn struct {
+	Caller   int           // from 0
+	From, To time.Duration // since the start of the sample
+}
+
+// Compare runs the workload on each Locker. It returns an error for bad Options and when
+// ctx ends; a Locker's own errors are in its Result. It leaves no lock behind, and closes no
+// Locker. Options of a Locker that prolong a lock, such as MinHold, distort the results.
+func Compare(ctx context.Context, lockers map[string]lock.Locker, o Options) (*Report, error) {
+	if ctx == nil {
+		return nil, fmt.Errorf("evaluate: %w: a nil context", lock.ErrInvalid)
+	}
+	o.Rounds, o.For, o.Callers = cmp.Or(o.Rounds, 7), cmp.Or(o.For, 60*time.Millisecond), cmp.Or(o.Callers, 16)
+	o.Prefix = cmp.Or(o.Prefix, "evaluate/"+strings.ToLower(rand.Text()[:10])+"/")
+	if err := o.check(lockers); err != nil {
+		return nil, err
+	}
+	progress := func(what string) {
+		if o.Progress != nil && ctx.Err() == nil {
+			o.Progress(what)
+		}
+	}
+	var all []*benchmark
+	for _, name := range slices.Sorted(maps.Keys(lockers)) {
+		all = append(all, newBenchmark(name, lockers[name], &o))
+	}
+	for round := range o.Rounds {
+		for i := range all {
+			b := all[(round+i)%len(all)] // another Locker begins each round
+			progress(fmt.Sprintf("round %d of %d: %s", round+1, o.Rounds, b.result.Name))
+			b.run(ctx, b.uncontended, b.withTokens, b.contended, b.handOff)
+		}
+	}
+	host, _ := os.Hostname()
+	r := &Report{
+		Options: o, Rates: map[string][]Rate{}, Turns: map[string][]Turn{},
+		Host: fmt.Sprintf("%s (%s/%s, %d CPUs)", cmp.Or(host, "unknown"), runtime.GOOS, runtime.GOARCH, runtime.NumCPU()),
+	}
+	for _, b := range all {
+		b.run(ctx, b.sampleTurns)
+		if o.Kill != nil {
+			progress("a holder dies: " + b.result.Name)
+			b.run(ctx, b.recovery)
+		}
+		b.addTo(r)
+	}
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("evaluate: %w", context.Cause(ctx))
+	}
+	return r, nil
+}
+
+func (o *Options) check(lockers map[string]lock.Locker) error {
+	switch {
+	case len(lockers) == 0:
+		return fmt.Errorf("evaluate: %w: no Locker", lock.ErrInvalid)
+	case o.Rounds < 1 || o.Rounds > 10_000, o.For < time.Millisecond || o.For > time.Hour, o.Callers < 2 || o.Callers > 10_000:
+		return fmt.Errorf("evaluate: %w: %d rounds (1 to 10,000) of %v (1 ms to 1 h) with %d callers (2 to 10,000)", lock.ErrInvalid, o.Rounds, o.For, o.Callers)
+	case o.TTL < 0 || len(o.Prefix) > lock.MaxNameLen-64:
+		return fmt.Errorf("evaluate: %w: a TTL of %v, a prefix of %d bytes", lock.ErrInvalid, o.TTL, len(o.Prefix))
+	}
+	for name, l := range lockers {
+		if l == nil {
+			return fmt.Errorf("evaluate: %w: Locker %q is nil", lock.ErrInvalid, name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,185 @@
+package evaluate
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/memory"
+)
+
+func locker(t *testing.T, s *memory.Store, opts ...lock.SetupOption) lock.Locker {
+	t.Helper()
+	l, err := memory.New(t.Context(), s, opts...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func TestCompare(t *testing.T) {
+	one, two := memory.NewStore(), memory.NewStore()
+	lockers := map[string]lock.Locker{"b": locker(t, two), "a": locker(t, one)}
+	var told []string
+	o := Options{
+		Rounds: 3, For: 10 * time.Millisecond, Callers: 4, TTL: time.Minute, Prefix: "x/",
+		Peers:    map[string]lock.Locker{"a": locker(t, one)},
+		Progress: func(what string) { told = append(told, what) },
+		Kill: func(ctx context.Context, name, lockName string, ttl time.Duration) (func() error, error) {
+			store := map[string]*memory.Store{"a": one, "b": two}[name]
+			h, err := locker(t, store).Acquire(ctx, lockName, lock.TTL(ttl))
+			if err != nil {
+				return nil, err
+			}
+			return func() error { return h.Release(ctx) }, nil
+		},
+	}
+	r, err := Compare(t.Context(), lockers, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(r.Results) != 2 || r.Results[0].Name != "a" || r.Results[1].Name != "b" {
+		t.Fatalf("%+v", r.Results)
+	}
+	for _, x := range r.Results {
+		if x.Failed != nil || x.P50 <= 0 || x.P99 < x.P50 || x.Many <= 0 || x.OneName <= 0 || x.Jain <= 0 || x.Jain > 1.0001 ||
+			x.HandOff <= 0 || x.LongestOne <= 0 || x.Recovery <= 0 || x.Recovery > 5*time.Second || x.TTL != o.TTL || x.Guarantees.Backend != "memory" {
+			t.Errorf("%+v", x)
+		}
+		if rates := r.Rates[x.Name]; len(rates) != 3 || rates[0].Callers != 1 || rates[2] != (Rate{4, x.Many}) {
+			t.Errorf("rates of 1, 2 and 4 callers: %+v", rates)
+		}
+		if turns := r.Turns[x.Name]; len(turns) < 4 {
+			t.Errorf("4 callers had %d turns", len(turns))
+		}
+	}
+	text := r.String()
+	for _, says := range []string{"TOKENS", "volatile", "first come", "hand-off", "4 callers/s", "1m0s", "a+token", r.Host} {
+		if !strings.Contains(text, says) {
+			t.Errorf("the table does not say %q:\n%s", says, text)
+		}
+	}
+	if len(told) != 3*2+2 {
+		t.Errorf("progress was told %d times: %q", len(told), told)
+	}
+	// Nothing is left.
+	for _, l := range lockers {
+		for _, name := range []string{"one/0", "many/0", "contended", "hand-off", "dies"} {
+			h, err := l.TryAcquire(t.Context(), "x/"+name)
+			if err != nil {
+				t.Errorf("%s: %v", name, err)
+				continue
+			}
+			if err := h.Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}
+
+// A Locker that fails is told of, and does not stop the others.
+func TestOneFails(t *testing.T) {
+	closed := locker(t, memory.NewStore())
+	if err := closed.Close(); err != nil {
+		t.Fatal(err)
+	}
+	r, err := Compare(t.Context(), map[string]lock.Locker{"bad": closed, "good": locker(t, memory.NewStore())}, Options{Rounds: 1, For: 5 * time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !errors.Is(r.Results[0].Failed, lock.ErrClosed) || r.Results[1].Failed != nil || r.Results[1].P50 == 0 {
+		t.Errorf("%+v", r.Results)
+	}
+	if !strings.Contains(r.String(), "bad failed: ") {
+		t.Error(r.String())
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	l := map[string]lock.Locker{"a": locker(t, memory.NewStore())}
+	for what, err := range map[string]error{
+		"no Locker":    compare(t, nil, Options{}),
+		"a nil Locker": compare(t, map[string]lock.Locker{"a": nil}, Options{}),
+		"rounds":       compare(t, l, Options{Rounds: -1}),
+		"callers":      compare(t, l, Options{Callers: 1}),
+		"time":         compare(t, l, Options{For: time.Nanosecond}),
+		"TTL":          compare(t, l, Options{TTL: -1}),
+		"prefix":       compare(t, l, Options{Prefix: strings.Repeat("x", lock.MaxNameLen)}),
+	} {
+		if !errors.Is(err, lock.ErrInvalid) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := Compare(ctx, l, Options{}); !errors.Is(err, context.Canceled) {
+		t.Errorf("a ctx that has ended: %v", err)
+	}
+}
+
+func compare(t *testing.T, l map[string]lock.Locker, o Options) error {
+	t.Helper()
+	_, err := Compare(t.Context(), l, o)
+	return err
+}
+
+// slowStore takes 1 ms for a request, and 4 ms more for a token.
+type slowStore struct {
+	*memory.Store
+	fencing lock.Fencing
+}
+
+func (s slowStore) Do(ctx context.Context, claims []*driver.Claim) {
+	time.Sleep(time.Millisecond)
+	if claims[0].Op == driver.Take && claims[0].Fenced {
+		time.Sleep(4 * time.Millisecond)
+	}
+	s.Store.Do(ctx, claims)
+}
+
+func (s slowStore) Traits() driver.Traits {
+	traits := s.Store.Traits()
+	traits.Fencing = s.fencing
+	return traits
+}
+
+func slowLocker(t *testing.T, fencing lock.Fencing) lock.Locker {
+	t.Helper()
+	l, err := lock.New(slowStore{memory.NewStore(), fencing})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return struct{ lock.Locker }{l}
+}
+
+func TestTokensAreMeasuredSeparately(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, err := Compare(t.Context(), map[string]lock.Locker{"a": slowLocker(t, lock.FencingVolatile), "b": slowLocker(t, lock.FencingNone)}, Options{Rounds: 1, Callers: 2})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, want := range []time.Duration{6 * time.Millisecond, 0} {
+			if x := r.Results[i]; x.Failed != nil || x.P50 != 2*time.Millisecond || x.TokenP50 != want || x.TokenMany >= x.Many {
+				t.Errorf("want 2ms, and %v with a token: %+v", want, x)
+			}
+		}
+	})
+}
+
+// A peer on another store excludes nobody.
+func TestTwoHoldersAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, err := Compare(t.Context(), map[string]lock.Locker{"bad": slowLocker(t, lock.FencingNone), "good": slowLocker(t, lock.FencingNone)},
+			Options{Rounds: 1, Callers: 2, Peers: map[string]lock.Locker{"bad": slowLocker(t, lock.FencingNone)}})
+		if err != nil || r.Results[1].Failed != nil || !strings.Contains(r.String(), "bad failed: a lock had 2 holders at once") {
+			t.Errorf("%v\n%v", err, r)
+		}
+	})
+}

@@ -1,0 +1,263 @@
+package evaluate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/interlock-go/lock"
+)
+
+// requestTimeout limits an Acquire, beyond the wait for a dead holder.
+const requestTimeout = 15 * time.Second
+
+// benchmark collects the samples of one Locker.
+type benchmark struct {
+	*Options
+	result  Result
+	lockers [2]lock.Locker // the second is the peer, or the first again
+
+	pairs, tokenPairs, handOffs []time.Duration
+	rates                       map[int][]float64 // by the number of callers
+	tokenRates, oneName, jain   []float64
+	turns                       []Turn
+}
+
+func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
+	g := l.Guarantees()
+	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, rates: map[int][]float64{}}
+	b.result = Result{Name: name, Guarantees: g, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
+	if peer := o.Peers[name]; peer != nil {
+		b.lockers[1] = peer
+	}
+	return b
+}
+
+func (b *benchmark) run(ctx context.Context, measurements ...func(context.Context) error) {
+	for _, measure := range measurements {
+		if ctx.Err() != nil {
+			return
+		}
+		if err := measure(ctx); err != nil {
+			b.result.Failed = err
+		}
+	}
+}
+
+func (b *benchmark) addTo(r *Report) {
+	x := b.result
+	x.P50, x.P99, x.Many = quantile(b.pairs, 0.5), quantile(b.pairs, 0.99), median(b.rates[b.Callers])
+	x.TokenP50, x.TokenP99, x.TokenMany = quantile(b.tokenPairs, 0.5), quantile(b.tokenPairs, 0.99), median(b.tokenRates)
+	x.OneName, x.Jain, x.HandOff = median(b.oneName), median(b.jain), quantile(b.handOffs, 0.5)
+	r.Results, r.Turns[x.Name] = append(r.Results, x), b.turns
+	for _, callers := range slices.Sorted(maps.Keys(b.rates)) {
+		r.Rates[x.Name] = append(r.Rates[x.Name], Rate{callers, median(b.rates[callers])})
+	}
+}
+
+func quantile(all []time.Duration, q float64) time.Duration {
+	if len(all) == 0 {
+		return 0
+	}
+	slices.Sort(all)
+	return all[int(math.Ceil(q*float64(len(all))))-1]
+}
+
+func median(all []float64) float64 {
+	if len(all) == 0 {
+		return 0
+	}
+	slices.Sort(all)
+	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
+}
+
+func (b *benchmark) acquire(ctx context.Context, client int, name string, opts ...lock.Option) (*lock.Handle, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout+2*b.result.TTL)
+	defer cancel()
+	return b.lockers[client].Acquire(ctx, b.Prefix+name, append([]lock.Option{lock.TTL(b.result.TTL)}, opts...)...)
+}
+
+func (b *benchmark) pair(ctx context.Context, client int, name string, opts ...lock.Option) error {
+	h, err := b.acquire(ctx, client, name, opts...)
+	if err != nil {
+		return err
+	}
+	return h.Release(ctx)
+}
+
+// load is the outcome of repeat.
+type load struct {
+	rate, jain float64
+	longest    time.Duration
+}
+
+// repeat has each caller call do at least once, and again until the time is over.
+func (b *benchmark) repeat(callers int, do func(caller int) error) (load, error) {
+	counts, longest, errs := make([]float64, callers), make([]time.Duration, callers), make([]error, callers)
+	var all sync.WaitGroup
+	start := time.Now()
+	for i := range callers {
+		all.Go(func() {
+			for began := start; began.Sub(start) < b.For; began = time.Now() {
+				if errs[i] = do(i); errs[i] != nil {
+					return
+				}
+				longest[i] = max(longest[i], time.Since(began))
+				counts[i]++
+			}
+		})
+	}
+	all.Wait()
+	var total, squares float64
+	for _, n := range counts {
+		total, squares = total+n, squares+n*n
+	}
+	if total == 0 {
+		return load{}, cmp.Or(errs...)
+	}
+	return load{total / time.Since(start).Seconds(), total * total / (float64(callers) * squares), slices.Max(longest)}, cmp.Or(errs...)
+}
+
+func (b *benchmark) latency(ctx context.Context, samples *[]time.Duration, opts ...lock.Option) error {
+	if err := b.pair(ctx, 0, "one/0", opts...); err != nil { // opens connections and loads scripts
+		return err
+	}
+	_, err := b.repeat(1, func(int) error {
+		began := time.Now()
+		err := b.pair(ctx, 0, "one/"+strconv.Itoa(len(*samples)%64), opts...)
+		if err == nil {
+			*samples = append(*samples, time.Since(began))
+		}
+		return err
+	})
+	return err
+}
+
+func (b *benchmark) throughput(ctx context.Context, callers int, opts ...lock.Option) (float64, error) {
+	l, err := b.repeat(callers, func(caller int) error { return b.pair(ctx, 0, "many/"+strconv.Itoa(caller), opts...) })
+	return l.rate, err
+}
+
+func (b *benchmark) uncontended(ctx context.Context) error {
+	if err := b.latency(ctx, &b.pairs); err != nil {
+		return err
+	}
+	for callers := 1; ; callers = min(2*callers, b.Callers) {
+		rate, err := b.throughput(ctx, callers)
+		b.rates[callers] = append(b.rates[callers], rate)
+		if err != nil || callers == b.Callers {
+			return err
+		}
+	}
+}
+
+func (b *benchmark) withTokens(ctx context.Context) error {
+	if b.result.Guarantees.Fencing == lock.FencingNone {
+		return nil
+	}
+	if err := b.latency(ctx, &b.tokenPairs, lock.WithToken()); err != nil {
+		return err
+	}
+	rate, err := b.throughput(ctx, b.Callers, lock.WithToken())
+	b.tokenRates = append(b.tokenRates, rate)
+	return err
+}
+
+func (b *benchmark) contended(ctx context.Context) error {
+	l, err := b.repeat(b.Callers, func(caller int) error { return b.pair(ctx, caller%2, "contended") })
+	b.oneName, b.jain = append(b.oneName, l.rate), append(b.jain, l.jain)
+	b.result.LongestOne = max(b.result.LongestOne, l.longest)
+	return err
+}
+
+// sampleTurns records who holds a contended lock when, and fails if two holds overlap.
+func (b *benchmark) sampleTurns(ctx context.Context) error {
+	var mu sync.Mutex
+	start := time.Now()
+	_, err := b.repeat(min(6, b.Callers), func(caller int) error {
+		h, err := b.acquire(ctx, caller%2, "turns")
+		if err != nil {
+			return err
+		}
+		from := time.Since(start)
+		time.Sleep(2 * time.Millisecond)
+		if to := time.Since(start); h.Err() == nil {
+			mu.Lock()
+			b.turns = append(b.turns, Turn{caller, from, to})
+			mu.Unlock()
+		}
+		return h.Release(ctx)
+	})
+	slices.SortFunc(b.turns, func(x, y Turn) int { return cmp.Compare(x.From, y.From) })
+	for i := 1; i < len(b.turns); i++ {
+		if x, y := b.turns[i-1], b.turns[i]; y.From < x.To {
+			return errors.Join(err, fmt.Errorf("a lock had 2 holders at once: callers %d and %d", x.Caller+1, y.Caller+1))
+		}
+	}
+	return err
+}
+
+// timeWaiter gives a waiter time to queue for a held lock, calls free, and returns how much
+// later the waiter had the lock.
+func (b *benchmark) timeWaiter(ctx context.Context, client int, name string, queueTime time.Duration, free func() error) (time.Duration, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var granted time.Time
+	done := make(chan error, 1)
+	go func() {
+		h, err := b.acquire(ctx, client, name)
+		if granted = time.Now(); err == nil {
+			err = h.Release(ctx)
+		}
+		done <- err
+	}()
+	time.Sleep(queueTime)
+	began := time.Now()
+	err := free()
+	if err != nil {
+		cancel()
+	}
+	if err = cmp.Or(err, <-done); err != nil {
+		return 0, err
+	}
+	return granted.Sub(began), nil
+}
+
+func (b *benchmark) handOff(ctx context.Context) error {
+	_, err := b.repeat(1, func(int) error {
+		from := len(b.handOffs) % 2
+		h, err := b.acquire(ctx, from, "hand-off")
+		if err != nil {
+			return err
+		}
+		took, err := b.timeWaiter(ctx, 1-from, "hand-off", 10*time.Millisecond, func() error { return h.Release(ctx) })
+		if err == nil {
+			b.handOffs = append(b.handOffs, took)
+		}
+		return err
+	})
+	return err
+}
+
+func (b *benchmark) recovery(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*b.result.TTL+3*requestTimeout)
+	defer cancel()
+	kill, err := b.Kill(ctx, b.result.Name, b.Prefix+"dies", b.result.TTL)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return nil
+	case err != nil:
+		return err
+	case kill == nil:
+		return fmt.Errorf("%w: Options.Kill returned a nil function", lock.ErrInvalid)
+	}
+	b.result.Recovery, err = b.timeWaiter(ctx, 0, "dies", 100*time.Millisecond, kill)
+	return err
+}
