@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func (f *freeing) send(ctx context.Context, a *attempt) {
 	a.Claim = h.claim(driver.Free, max(h.TTL(), h.settings.ttl)) // a late copy of a Take has the first TTL
 	a.Timeout = patience
 	if left := h.keepUntil().Left(driver.Now()); left > 0 {
-		a.Claim.Keep = max(left, time.Millisecond)
+		a.Claim.Keep = min(max(left, time.Millisecond), l.traits.MaxTTL)
 	}
 	if l.life.Err() != nil && l.traits.Ends != EndsProcess { // the store is closed, and the lock ends soon
 		a.Claim.Err = errLeft
@@ -159,10 +160,12 @@ func (f *freeing) landed(c *driver.Claim) {
 	case c.State == driver.Gone:
 		f.gone = true
 	case c.State == driver.Granted && c.Keep > 0:
-		f.freed, f.kept = true, c.Left == 0 || c.Left >= c.Keep
+		left := cmp.Or(c.Left, c.Keep)
+		capped := c.Keep == l.traits.MaxTTL && h.keepUntil().Left(c.Sent) > c.Keep
+		f.freed, f.kept = true, left >= c.Keep && !capped
 		again = h.keepUntil().Left(driver.Now())
 		if !f.kept {
-			again = c.Left / 3
+			again = left / 3
 		}
 	case c.State == driver.Held:
 		f.freed = true

@@ -67,3 +67,28 @@ func TestHungObserverCostsNoLockAndBoundedMemory(t *testing.T) {
 		}
 	})
 }
+
+func TestMinHoldBeyondTheLongestTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		f.guarantees.MaxTTL = time.Minute
+		expires := time.Now().Add(DefaultTTL)
+		f.renew = func(context.Context, time.Duration) error {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			keep := f.renewals[len(f.renewals)-1]
+			if keep > time.Minute || time.Now().After(expires) {
+				t.Errorf("asked to keep it for %v, with %v left", keep, time.Until(expires))
+			}
+			expires = time.Now().Add(keep)
+			return nil
+		}
+		l, _ := on(t, f)
+		began := time.Now()
+		wantErr(t, "Release", must(t, l, MinHold(5*time.Minute)).Release(t.Context()))
+		wantErr(t, "Close", l.Close())
+		if got := expires.Sub(began); got != 5*time.Minute {
+			t.Errorf("the store keeps the lock for %v, want 5m", got)
+		}
+	})
+}

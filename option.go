@@ -14,6 +14,9 @@ import (
 // that long.
 const DefaultTTL = 30 * time.Second
 
+// maxMinHold is the longest MinHold on a store whose longest TTL is shorter.
+const maxMinHold = 24 * time.Hour
+
 // MaxOwnerLen is the greatest length of an owner's label, in bytes.
 const MaxOwnerLen = 256
 
@@ -73,8 +76,8 @@ func (s *settings) check(g Guarantees) error {
 		return fmt.Errorf("%w: TTL %v and Grace %v are together above the most of %s, %v", ErrInvalid, s.ttl, s.grace, g.Backend, g.MaxTTL)
 	case s.grace > 0 && g.Ends != EndsClock:
 		return fmt.Errorf("%w: Grace needs a clock that ends the lock; on %s the %v does", ErrUnsupported, g.Backend, g.Ends)
-	case s.minHold > g.MaxTTL:
-		return fmt.Errorf("%w: MinHold %v is above the most of %s, %v", ErrInvalid, s.minHold, g.Backend, g.MaxTTL)
+	case s.minHold > max(g.MaxTTL, maxMinHold):
+		return fmt.Errorf("%w: MinHold %v is above the maximum of %v", ErrInvalid, s.minHold, max(g.MaxTTL, maxMinHold))
 	case s.maxHold > 0 && s.minHold > s.maxHold:
 		return fmt.Errorf("%w: MinHold %v is above MaxHold %v", ErrInvalid, s.minHold, s.maxHold)
 	case s.fenced && g.Fencing == FencingNone:
@@ -167,6 +170,9 @@ func MaxHold(d time.Duration) Option {
 // does a failed one: until d has passed, a retry gets ErrHeld. If the end of the process
 // would free the lock sooner, as on Postgres and files, Close waits until d has passed.
 // If the process is killed, the lock ends as any dead holder's does, perhaps before d.
+//
+// d may be up to 24 hours, or the store's longest TTL if that is more. Beyond that TTL the
+// Locker keeps renewing the entry, and Close waits until one TTL covers the rest.
 func MinHold(d time.Duration) Option {
 	return lasting("MinHold", d, func(s *settings) { s.minHold = d })
 }

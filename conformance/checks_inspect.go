@@ -78,7 +78,7 @@ func inspects(ctx context.Context, t *T) error {
 	case (!e.Since.IsZero() || t.has(needOwner)) && // a store without labels may not know the time either
 		(e.Since.Before(began) || e.Since.After(time.Now().Add(time.Second))):
 		return fmt.Errorf("the lock's holder began to ask for it at %v, want about now, %v", e.Since, time.Now())
-	case e.Left < 0 || e.Left > ttl || e.Left == 0 && onlyClock(t.promise()) == "":
+	case e.Left < 0 || e.Left > ttl || e.Left == 0 && onlyClock(t.promise()) == "" && t.has(needLeft):
 		return fmt.Errorf("the lock has %v left, want up to its TTL of %v", e.Left, ttl)
 	case e.Token != 0 && e.Token != int64(token):
 		return fmt.Errorf("the lock's token is %d, its holder has %d", e.Token, token)

@@ -334,13 +334,13 @@ func zeroHandle(ctx context.Context, t *T) error {
 func badArguments(ctx context.Context, t *T) error {
 	c, name := t.open(), t.name()
 	options := map[string][]lock.Option{
-		"a nil option":                 {nil},
-		"a MaxHold of zero":            {lock.MaxHold(0)},
-		"a negative MinHold":           {lock.MinHold(-1)},
-		"a MinHold without a unit":     {lock.MinHold(30)},
-		"a negative Grace":             {lock.Grace(-1)},
-		"a MinHold above MaxHold":      {lock.MaxHold(time.Second), lock.MinHold(2 * time.Second)},
-		"a MinHold above the most TTL": {lock.MinHold(t.promise().MaxTTL + time.Millisecond)},
+		"a nil option":                {nil},
+		"a MaxHold of zero":           {lock.MaxHold(0)},
+		"a negative MinHold":          {lock.MinHold(-1)},
+		"a MinHold without a unit":    {lock.MinHold(30)},
+		"a negative Grace":            {lock.Grace(-1)},
+		"a MinHold above MaxHold":     {lock.MaxHold(time.Second), lock.MinHold(2 * time.Second)},
+		"a MinHold above the maximum": {lock.MinHold(max(t.promise().MaxTTL, 24*time.Hour) + time.Millisecond)},
 	}
 	for what, opts := range options {
 		_, err := c.acquire(ctx, name, opts...)

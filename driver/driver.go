@@ -119,7 +119,7 @@ type Claim struct {
 	// Keep, with Free, is how much longer to keep others out. The store ends the lock
 	// after that time, even if nobody asks again, and answers Granted with the time that
 	// is Left. A store that cannot set such a time renews the lock instead, and Free is
-	// called again in time.
+	// called again in time. Keep is at most MaxTTL: for a longer MinHold, Free is repeated too.
 	Keep time.Duration
 
 	// Lost is set with Take. The store may call it when it learns by itself that the lock

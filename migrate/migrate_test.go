@@ -55,8 +55,8 @@ func openBoth(ctx context.Context, urls [2]string, opts []lock.SetupOption) (loc
 	return c, nil
 }
 
-// TestBothConformance: two locks at once keep every rule that one keeps.
-func TestBothConformance(t *testing.T) {
+// TestBothConformance_Long: two locks at once keep every rule that one keeps.
+func TestBothConformance_Long(t *testing.T) {
 	conformance.Run(t, conformance.Subject{
 		Open: func(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
 			return openBoth(ctx, [2]string{url + "?fencing=counter", url + "?prefix=second:"}, opts)

@@ -193,7 +193,7 @@ func (s *shop) serve(t *testing.T, n, sales int, open step) (err error) {
 }
 
 // A fenced service moves from Redis to etcd, to ZooKeeper, and back.
-func TestMoveUnderLoad(t *testing.T) {
+func TestMoveUnderLoad_Long(t *testing.T) {
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).URL() + "?fencing=counter"
 	etcd := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true}).URL()
 	zookeeper := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true}).URL()
