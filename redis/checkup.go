@@ -2,7 +2,9 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -13,37 +15,65 @@ import (
 
 // Checkup implements [checkup.Patient].
 func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	trip, err := checkup.Trip(func() error { return s.client.Ping(ctx).Err() })
+	trip, err := checkup.Trip(func() error {
+		if err := s.client.Ping(ctx).Err(); !redisserver.Answered(err) { // a refusal is a round trip too
+			return err
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, redisserver.Explain(err)
 	}
-	all := checkup.Slow(trip, lock.DefaultTTL)
-	cluster, ok := s.client.(*goredis.ClusterClient)
-	if !ok {
-		addr := "the server"
-		if c, ok := s.client.(*goredis.Client); ok {
-			addr = c.Options().Addr
-		}
-		found, err := redisserver.Checkup(ctx, s.client, addr, false)
-		all = append(all, found...)
-		if err != nil {
-			return all, err
-		}
-		info := s.client.Info(ctx, "replication").Val()
-		if n := redisserver.InfoField(info, "connected_slaves"); n != "" && n != "0" && s.replicas.of == 0 {
-			all = append(all, checkup.Finding{
-				Grave: true, What: fmt.Sprintf("%s: it has %s replicas, and locks do not wait for them", addr, n),
-				Why: "after a failover the new master may lack a lock, and a second holder gets it", Mend: "add replicas=1 to the URL",
-			})
-		}
-		return all, nil
+	rights, err := s.checkRights(ctx)
+	all := append(checkup.Slow(trip, lock.DefaultTTL), rights...)
+	if err != nil {
+		return all, err
 	}
-	found := make(chan []checkup.Finding, 1)
-	found <- all
-	err = cluster.ForEachMaster(ctx, func(ctx context.Context, c *goredis.Client) error {
-		more, err := redisserver.Checkup(ctx, c, c.Options().Addr, false)
-		found <- append(<-found, more...)
+	if s.masters == nil {
+		found, err := s.checkServer(ctx, s.client)
+		return append(all, found...), err
+	}
+	var mu sync.Mutex
+	err = s.masters.ForEachMaster(ctx, func(ctx context.Context, master *goredis.Client) error {
+		found, err := s.checkServer(ctx, master)
+		mu.Lock()
+		defer mu.Unlock()
+		all = append(all, found...)
 		return err
 	})
-	return <-found, err
+	return all, err
+}
+
+func (s *store) checkRights(ctx context.Context) ([]checkup.Finding, error) {
+	switch mute, err := redisserver.CheckRights(checkup.ReadOnly(ctx), s.client, s.prefix, s.channels, s.counters != nil); {
+	case errors.Is(err, lock.ErrUnavailable):
+		return nil, err
+	case err != nil:
+		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "this user cannot take locks", Mend: "grant the rights listed in docs/backends/redis.md"}}, nil
+	case mute:
+		return []checkup.Finding{{
+			What: "the user may not publish on " + s.channels + "*",
+			Why:  "waiters poll, so a hand-off takes up to 200 ms", Mend: "grant &" + s.prefix + "* +publish +subscribe",
+		}}, nil
+	}
+	return nil, nil
+}
+
+func (s *store) checkServer(ctx context.Context, server goredis.UniversalClient) ([]checkup.Finding, error) {
+	addr := "the server"
+	if c, ok := redisserver.Unwrap(server).(*goredis.Client); ok && c.Options().Addr != "FailoverClient" {
+		addr = c.Options().Addr
+	}
+	all, err := redisserver.Checkup(ctx, server, addr, false)
+	if err != nil {
+		return all, err
+	}
+	info := server.Info(ctx, "replication").Val()
+	if n := redisserver.InfoField(info, "connected_slaves"); n != "" && n != "0" && s.replicas.of == 0 {
+		all = append(all, checkup.Finding{
+			Grave: true, What: fmt.Sprintf("%s: it has %s replicas, and locks do not wait for them", addr, n),
+			Why: "after a failover the new master may lack a lock, and a second holder gets it", Mend: "add replicas=1 to the URL",
+		})
+	}
+	return all, nil
 }

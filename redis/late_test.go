@@ -195,7 +195,7 @@ func TestLateRequestOfAWaiterThatGaveUp(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t)
 	p := proxied(t, srv)
-	must(t, srv.admin().Do(t.Context(), "acl", "setuser", "mute", "on", ">pw", "~*", "&*", "+@all", "-publish").Err()) // it never queues
+	must(t, srv.admin().Do(t.Context(), "acl", "setuser", "mute", "on", ">pw", "~*", "&*", "+@all", "-publish").Err()) // it polls
 	holder, waiter := openLocker(t, srv.url("")), openLocker(t, "redis://mute:pw@"+p.Addr(), lock.TTL(time.Minute))
 	h, err := waiter.Acquire(t.Context(), "first") // so that there is a connection
 	must(t, err)

@@ -16,8 +16,8 @@
 // # How it waits
 //
 // A waiter is in a queue at the server. A release offers the lock to the first, and tells
-// it by PUBLISH. Each waiter also asks by itself once a second, in case a message was lost
-// or others before it have died.
+// it by PUBLISH. The waiter then takes the lock with its own request, and the full TTL. Each
+// waiter also asks once a second, in case a message was lost or others before it have died.
 //
 // # What breaks it
 //
@@ -68,8 +68,8 @@
 //	+zadd +zrem +zrange +zrank +hset +hget +hdel +publish +subscribe
 //
 // +incr as well for fencing=counter, +wait for replicas, and in a Cluster
-// +cluster|slots and +command. +info is needed to check the eviction policy and the kind of
-// server; without it neither is checked. Without the channels, +publish or +subscribe,
+// +cluster|slots and +command. +info is needed to check the eviction policy;
+// without it that is not checked. Without the channels, +publish or +subscribe,
 // waiters have to ask by themselves. If another right is missing, opening the Locker fails
 // and says which.
 package redis
@@ -83,6 +83,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/redisserver"
 )
 
@@ -122,25 +123,38 @@ func (o *Options) check() error {
 }
 
 // New returns a Locker that uses your client: a Client, with or without Sentinels, or a
-// ClusterClient. Close the client after the Locker. New does not change its options. Most
-// requests go over a few connections that the Locker makes with the same options, and that
-// the client's hooks do not see.
+// ClusterClient. Close the client after the Locker. New does not change the client.
+//
+// With a Client for one server, the Locker opens connections of its own, with the client's
+// options, pool limits, callbacks and hooks. With any other client, also a type that embeds one, it
+// sends pipelines, for which go-redis has a separate pool. Either way, blocking commands of the
+// application do not delay renewals.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
 // client, for a client that spreads keys over independent servers (a Ring) and for bad
 // Options; [lock.ErrUnsupported] for a server that may evict locks, and for a member of a
 // Cluster behind a plain Client; and [lock.ErrUnavailable] if the server does not answer.
 func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
+	s, err := NewBackend(ctx, client, o)
+	if err != nil {
+		return nil, err
+	}
+	l, err := lock.New(s, opts...)
+	if err != nil {
+		s.Close() //nolint:errcheck // err says what went wrong
+		return nil, err
+	}
+	return l, nil
+}
+
+// NewBackend returns the store behind [New], for [lock.New] or a wrapper of your own. Its errors
+// are those of New.
+func NewBackend(ctx context.Context, client goredis.UniversalClient, o Options) (driver.Store, error) {
 	s, err := newStore(ctx, client, o, false)
 	if err != nil {
 		return nil, fmt.Errorf("redis: %w", err)
 	}
-	l, err := lock.New(s, opts...)
-	if err != nil {
-		s.Close() //nolint:errcheck // it has opened nothing yet
-		return nil, err
-	}
-	return l, nil
+	return s, nil
 }
 
 func newStore(ctx context.Context, client goredis.UniversalClient, o Options, owned bool) (*store, error) {
@@ -150,32 +164,36 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	if v := reflect.ValueOf(client); client == nil || v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, fmt.Errorf("%w: a nil client", lock.ErrInvalid)
 	}
-	if _, ok := client.(*goredis.Ring); ok {
-		return nil, fmt.Errorf("%w: a Ring moves keys between independent servers, so two could hold one lock: use a Client or a ClusterClient", lock.ErrInvalid)
-	}
 	if err := o.check(); err != nil {
 		return nil, err
 	}
 	s := &store{
-		client: client, owned: owned, prefix: o.Prefix, channels: o.Prefix + "wake:",
+		client: client, prefix: o.Prefix, channels: o.Prefix + "wake:",
 		replicas: replicas{o.Replicas, o.ReplicaTimeout},
 	}
-	if err := inTime(ctx, func() error { return s.fit(ctx, o) }); err != nil {
+	if owned {
+		s.owned = client
+	} else if err := inTime(ctx, func() error { return checkClient(ctx, client) }); err != nil {
 		return nil, err
 	}
-	var check func(context.Context, *goredis.Conn) error
-	if !o.AllowEviction {
-		check = redisserver.RefuseEviction
+	s.masters, _ = redisserver.Unwrap(client).(*goredis.ClusterClient)
+	if s.pool = redisserver.NewPool(client, !o.AllowEviction); s.pool != nil {
+		s.client = s.pool.Client()
 	}
-	s.wires = redisserver.NewWires(client, owned, check)
+	if err := inTime(ctx, func() error { return s.fit(ctx, o) }); err != nil {
+		if s.pool != nil {
+			_ = s.pool.Close()
+		}
+		return nil, err
+	}
 	if o.Counter {
 		s.counters = &counters{prefix: o.Prefix, cluster: s.cluster}
 	}
 	var again func(context.Context)
-	if !owned && !o.AllowEviction && s.wires == nil {
+	if !owned && !o.AllowEviction && s.pool == nil {
 		again = s.lookAgainForEviction
 	}
-	s.sub = redisserver.NewSubscription(client, s.channels, !s.cluster, again)
+	s.sub = redisserver.NewSubscription(s.client, s.channels, !s.cluster, again)
 	return s, nil
 }
 

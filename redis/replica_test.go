@@ -146,29 +146,6 @@ func TestSentinelUnknownMaster(t *testing.T) {
 	t.Log(err)
 }
 
-// A waiter whose subscription is still at the old master is not counted, and must not be told.
-func TestReplicasTellNoWaiter(t *testing.T) {
-	s := startServer(t)
-	ctx, admin := t.Context(), s.admin()
-	replica := testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: s.Redis})
-	within(t, 10*time.Second, "the replica to be in step", func() bool { return admin.Wait(ctx, 1, 100*time.Millisecond).Val() == 1 })
-	st := openStore(t, s.url(""))
-	holds, waits := st.lock(t, "n"), st.enqueue(t, "n")
-	there := adminOf(t, replica).Subscribe(ctx, st.channels+st.sub.Name)
-	defer there.Close()
-	_, err := there.Receive(ctx)
-	must(t, err)
-	must(t, holds.Free(ctx))
-	waits.takeOver(t)
-	must(t, admin.Publish(ctx, st.channels+st.sub.Name, "end").Err())
-	m, err := there.ReceiveMessage(ctx)
-	must(t, err)
-	if m.Payload != "end" && m.Payload != "" { // which tests the subscription
-		t.Errorf("the replica told %q", m.Payload)
-	}
-	must(t, waits.Free(ctx))
-}
-
 // A master that was made a replica lacks what was locked at the new one.
 func TestReplicaDoesNotEndALock(t *testing.T) {
 	s := startServer(t)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	goredis "github.com/redis/go-redis/v9"
-
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/redisserver"
 )
@@ -23,18 +21,15 @@ type replicas struct {
 func (s *store) replicated(ctx context.Context, claims []*driver.Claim, requests []*redisserver.Request) error {
 	wait := redisserver.Command("wait", s.replicas.of, s.replicas.within.Milliseconds())
 	requests = append(requests, &wait)
-	switch cluster, ok := s.client.(*goredis.ClusterClient); {
-	case ok: // a call has one claim then
+	if cluster := s.masters; cluster != nil { // a call has one claim then
 		master, err := cluster.MasterForKey(ctx, claims[0].Data.(*entry).keys.Lock) //nolint:forcetypeassert // take's
 		if requests[0].SetErr(err); err != nil {
 			return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 		}
-		redisserver.Send(ctx, master, requests...)
+		s.sendTo(ctx, master, claims[0].Op, requests)
 		redisserver.Missed(ctx, cluster, requests[0].Err())
-	case s.wires != nil:
-		s.wires.Send(ctx, requests...)
-	default:
-		redisserver.Send(ctx, s.client, requests...)
+	} else {
+		s.sendTo(ctx, s.client, claims[0].Op, requests)
 	}
 	n, _ := wait.Val().(int64)
 	switch {

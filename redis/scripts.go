@@ -16,31 +16,24 @@ import (
 // them counts as free.
 //
 // KEYS lock, queue, waiters, void [, counter]
-// ARGV id, owner, ttl, channel or "" if the caller does not queue, the life of an offer, the
-// number of this Take; times in ms
+// ARGV id, owner, ttl, channel or "" if the caller does not queue, the life of an offer;
+// times in ms
 //
 // It answers the token, or 0 without a counter. If another has the lock, it answers {the
 // lock's value, its time left, how many wait before the caller}.
 var takeScript = redisserver.NewScript(`
-local id, owner, ttl, channel, offer, number = unpack(ARGV)
+local id, owner, ttl, channel, offer = unpack(ARGV)
 if redis.call('ZRANK', KEYS[4], id) then
   return redis.error_reply('ERR this acquisition was given up')
 end
 local held = redis.call('GET', KEYS[1])
 local mine = held and string.sub(held, 1, #id + 1) == id .. ' '
 if held and not mine and not redis.call('ZRANK', KEYS[4], string.match(held, '^%S*')) then
-  local left = redis.call('PTTL', KEYS[1])
-  if channel == '' then
-    local key = KEYS[2]
-    return ` + byReplica + ` or {held, left, 0}
-  end
-  local t = redis.call('TIME')
-  redis.call('ZADD', KEYS[2], 'NX', t[1] .. string.format('%06d', t[2]), id)
-  redis.call('HSET', KEYS[3], id, string.format('%.0f', t[1] * 1000 + math.floor(t[2] / 1000) + ` + queueLife + `)
-    .. ' ' .. offer .. ' 0 ' .. number .. ' ' .. channel .. ' ' .. owner)
-  redis.call('PEXPIRE', KEYS[2], ` + queueLife + `)
-  redis.call('PEXPIRE', KEYS[3], ` + queueLife + `)
-  return {held, left, redis.call('ZRANK', KEYS[2], id)}
+  local left, others = redis.call('PTTL', KEYS[1]), '0'
+` + enqueue + `
+end
+if mine and string.sub(held, #id + 2, #id + 2) == '+' then
+  return redis.error_reply('ERR this acquisition was released')
 end
 local token = 0
 if KEYS[5] then
@@ -129,6 +122,8 @@ func lookBack(left time.Duration) time.Duration {
 // long. On a single server it also passes over those that do not hear the message; in a
 // Cluster, PUBLISH counts only the subscribers of one node.
 //
+// A lock that MinHold keeps gets a plus sign before its token, so that Break may delete it.
+//
 // The key void is given if a request for the lock had no answer. The claim must then be
 // freed again until no copy of that request can arrive any more. If a copy takes the lock
 // meanwhile, that keeps nobody out, because void names the claim. It does so for as long
@@ -146,14 +141,19 @@ local void = KEYS[4]
 local held = redis.pcall('GET', KEYS[1])
 local mine = type(held) == 'string' and string.sub(held, 1, #id) == id -- also if it was taken away
 if mine and keep ~= '0' and string.sub(held, #id + 1, #id + 1) == ' ' then -- after Break others may have it
-  redis.call('PEXPIRE', KEYS[1], keep)
+  redis.call('PEXPIRE', KEYS[1], keep) -- first: a server that is out of memory refuses a script that begins with SET
+  redis.call('SET', KEYS[1], id .. ' +' .. string.match(held, '^%S+ %+?(.*)$'), 'PX', keep)
+  if KEYS[2] then
+` + queueFunctions + `
+    remind(keep)
+  end
   return 0
 end
 if not KEYS[2] or mine and not void and redis.call('PTTL', KEYS[2]) == -2 then -- nobody waits: the rest costs more than this
   return mine and redis.call('DEL', KEYS[1]) - 1 or -1
 end
 
-` + passing + `
+` + queueFunctions + `
 if mine then
   pass()
 else
@@ -161,42 +161,6 @@ else
 end
 ` + voiding + `return mine and 0 or -1
 `)
-
-// passing has two functions for scripts that free a lock. pass offers the lock to the next
-// waiter, or deletes it; leave takes a waiter out of the queue.
-const passing = `local function leave(waiter)
-  if redis.call('ZREM', KEYS[2], waiter) == 1 then
-    redis.call('HDEL', KEYS[3], waiter)
-  end
-end
-
-` + redisserver.Tell + `
-local function pass()
-  local first = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
-  local t = first and redis.call('TIME')
-  while first do
-    local entry = redis.call('HGET', KEYS[3], first) or ''
-    local deadline, offer, number, channel, owner = string.match(entry, '^(%d+) (%d+) %d+ (%d+) (%S+) (.*)$')
-    local heard = 0
-    leave(first) -- a server that takes no writes now ends the script here, and tells nobody
-    if deadline and tonumber(deadline) >= t[1] * 1000 + math.floor(t[2] / 1000) and first ~= id then
-      heard = tell(channels .. channel, first .. ' ' .. number)
-      if type(heard) ~= 'number' then
-        break -- the user may not publish
-      end
-      if listeners ~= 'counted' then
-        heard = 1
-      end
-    end
-    if heard > 0 then
-      redis.call('SET', KEYS[1], first .. ' 0 ' .. owner, 'PX', offer)
-      return
-    end
-    first = redis.call('ZRANGE', KEYS[2], 0, 0)[1]
-  end
-  redis.call('DEL', KEYS[1])
-end
-`
 
 // voiding is the end of a script that frees a lock. See freeScript for the key void.
 var voiding = `if void then

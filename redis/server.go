@@ -9,33 +9,34 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 	"github.com/interlock-go/lock/internal/redisserver"
 )
 
 // fit checks, when the Locker is opened, whether the server can keep locks.
 func (s *store) fit(ctx context.Context, o Options) error {
-	cluster, isCluster := s.client.(*goredis.ClusterClient)
+	cluster, isCluster := s.masters, s.masters != nil
 	info, err := fitNode(ctx, s.client, o)
 	if err != nil {
 		return err
 	}
 	mode := redisserver.Mode(info)
-	_, isPlain := s.client.(*goredis.Client)
+	s.cluster = mode == "cluster" || mode == "" && isCluster
+	if mode == "" && !isCluster {
+		var role string
+		if mode, role = hello(ctx, s.client); role == "replica" && mode != "cluster" {
+			return fmt.Errorf("%w: the server is a replica, which takes no locks: name its master, or the Sentinels that know it", driver.ErrUnavailable)
+		}
+	}
 	switch {
 	case mode == "sentinel":
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, redisserver.IsSentinel)
-	case mode == "cluster" && isPlain:
+	case mode == "cluster" && !isCluster:
 		return fmt.Errorf("%w: the server is a member of a Cluster, which a plain Client cannot follow: use a ClusterClient, or ?cluster=true in the URL", driver.ErrUnsupported)
-	case mode == "cluster" && !isCluster && s.replicas.of > 0:
-		return fmt.Errorf("%w: Replicas in a Cluster need a ClusterClient, not a %T", driver.ErrUnsupported, s.client)
 	case isCluster && mode != "cluster" && mode != "" && cluster.Options().ReadOnly:
 		// PUBLISH on the master does not count subscribers on a replica, so waiters would
 		// be taken for dead.
 		return fmt.Errorf("%w: a client that reads from replicas subscribes there too, where a release's message is not counted: turn ReadOnly, RouteByLatency and RouteRandomly off", driver.ErrUnsupported)
-	case mode == "":
-		s.cluster = isCluster // INFO is not permitted
-	default:
-		s.cluster = mode == "cluster"
 	}
 	if isCluster {
 		err = cluster.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
@@ -52,6 +53,9 @@ func (s *store) fit(ctx context.Context, o Options) error {
 		return fmt.Errorf("%w: the server is a replica, which takes no locks: name its master, %s:%s, or the Sentinels that know it", driver.ErrUnavailable,
 			redisserver.InfoField(info, "master_host"), redisserver.InfoField(info, "master_port"))
 	}
+	if checkup.IsReadOnly(ctx) {
+		return nil // Checkup reports missing rights
+	}
 	if s.replicas.of > 0 {
 		if err = s.client.Do(ctx, "wait", 0, 0).Err(); redisserver.NotPermitted(err) {
 			return redisserver.Explain(err)
@@ -59,6 +63,38 @@ func (s *store) fit(ctx context.Context, o Options) error {
 	}
 	s.mute, err = redisserver.CheckRights(ctx, s.client, o.Prefix, s.channels, o.Counter)
 	return err
+}
+
+// hello returns the server's mode and role from HELLO, which needs no permission. Both are
+// empty if the server does not answer it, as before Redis 6.2.
+func hello(ctx context.Context, client goredis.UniversalClient) (mode, role string) {
+	cmd := goredis.NewMapStringInterfaceCmd(ctx, "hello")
+	if client.Process(ctx, cmd) == nil {
+		mode, _ = cmd.Val()["mode"].(string)
+		role, _ = cmd.Val()["role"].(string)
+	}
+	return mode, role
+}
+
+// checkClient refuses a user's client that is closed, or that may spread keys over independent
+// servers. It sends nothing.
+func checkClient(ctx context.Context, client goredis.UniversalClient) error {
+	switch inner := redisserver.Unwrap(client).(type) {
+	case *goredis.Ring:
+		return fmt.Errorf("%w: a Ring moves keys between independent servers, so two could hold one lock: use a Client or a ClusterClient", driver.ErrInvalid)
+	case *goredis.Client:
+		canceled, cancel := context.WithCancel(ctx)
+		cancel()
+		if err := inner.WithTimeout(time.Second).Ping(canceled).Err(); errors.Is(err, goredis.ErrClosed) { // the copy has no hooks
+			return err
+		}
+	case nil:
+		// Only a client for a single server accepts Watch without keys.
+		if client.Watch(ctx, func(*goredis.Tx) error { return nil }) != nil {
+			return fmt.Errorf("%w: %T uses several servers, and may be a Ring: pass the ClusterClient, or a type that embeds it", driver.ErrInvalid, client)
+		}
+	}
+	return nil
 }
 
 // fitNode returns the answer of one server to INFO, and an error if the server may evict

@@ -86,8 +86,9 @@ func (c claim) queue(t testing.TB) {
 		if err := c.Take(t.Context()); !errors.Is(err, expect.ErrHeld) {
 			t.Fatalf("a waiter: state %d, %v", c.State, err)
 		}
-		if c.State == driver.Held {
+		if c.s.entry(c).polls > 0 { // it has no subscription yet
 			c.s.Wait(t.Context(), &c.Claim.Claim)
+			return false
 		}
 		return c.State == driver.Queued
 	})
@@ -96,8 +97,7 @@ func (c claim) queue(t testing.TB) {
 	}
 }
 
-// takeOver waits until it is told of the lock, and takes it, or renews it if it has it
-// already. Nobody looks in between.
+// takeOver waits until it is told of the lock, and takes it. Nobody looks in between.
 func (c claim) takeOver(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -107,8 +107,9 @@ func (c claim) takeOver(t testing.TB) {
 			t.Fatal("waited 10s to be told of the lock")
 		}
 		if c.State == driver.Granted {
-			must(t, c.Renew(ctx))
-		} else if err := c.Take(ctx); err != nil && !errors.Is(err, expect.ErrHeld) {
+			t.Fatal("a message granted the lock")
+		}
+		if err := c.Take(ctx); err != nil && !errors.Is(err, expect.ErrHeld) {
 			t.Fatal(err)
 		}
 	}

@@ -16,7 +16,11 @@ import (
 //	prefix{name}:holders    "<id> <others> <owner>"
 //
 // A holder with a slot has its number after others: "<id> 2#0 <owner>". The key counts only
-// while the mark is there. All times are by the server's clock.
+// while the mark is there. All times are by the server's clock. A plus sign after others and
+// the slot marks a holder that has released the lock, which MinHold keeps.
+//
+// The mark is "* r <owner>" if all holders are known to be readers: scripts then need not read
+// them. Older versions reset it to 0 whenever they add a holder.
 
 // together is the start of the scripts for locks that several may hold. others is how
 // many the claim allows beside it: see driver.Claim. slot is "#" and the number of its
@@ -26,7 +30,6 @@ import (
 var together = `
 local t = redis.call('TIME')
 local now = t[1] * 1000 + math.floor(t[2] / 1000)
-local me = id .. ' ' .. others .. slot .. ' ' .. owner
 local held = redis.pcall('GET', KEYS[1])
 local foreign = type(held) == 'table' and held -- the error of a key that is not ours
 held = not foreign and held
@@ -46,75 +49,78 @@ if shared then
 else
   redis.call('DEL', KEYS[4])
 end
-local slots = {} -- which numbers are taken
-if slot == '' and others ~= '` + anyOthers + `' then
-  for _, holder in ipairs(redis.call('ZRANGE', KEYS[4], 0, -1)) do
-    local who, number = string.match(holder, '^(%S+) %d+#(%d+)')
-    if who then
-      slots[tonumber(number)] = true
-    end
-    if who == id then
-      me, slot = holder, '#' .. number
+local readers = not shared or string.sub(held, 1, 4) == '* r '
+
+-- census returns the number of holders, the least others among them, the slots in use, and the
+-- claim's own slot. If one holder has a slot, there are no more holders than slots.
+local function census()
+  local room, taken, own = ` + anyOthers + `, {}, nil
+  if readers then
+    local last = at(-1)
+    return last and redis.call('ZRANK', KEYS[4], last) + 1 or 0, room, taken
+  end
+  local holders = redis.call('ZRANGE', KEYS[4], 0, -1)
+  for _, holder in ipairs(holders) do
+    local who, allows, number = string.match(holder, '^(%S+) (%d+)#?(%d*)')
+    room = math.min(room, tonumber(allows))
+    if number ~= '' then
+      taken[tonumber(number)] = true
+      own = who == id and '#' .. number or own
     end
   end
+  readers = room == ` + anyOthers + `
+  return #holders, room, taken, own
 end
-local rank, mine = redis.call('ZRANK', KEYS[4], me), false
-if rank then
-  mine = select(2, at(rank))
+
+local function member(suffix)
+  return id .. ' ' .. others .. slot .. suffix .. ' ' .. owner
+end
+
+-- expiry returns when a member of holders expires, or false if it is none.
+local function expiry(holder)
+  local rank = redis.call('ZRANK', KEYS[4], holder)
+  return rank and tonumber((select(2, at(rank))))
 end
 
 -- mark makes the lock's key live as long as its last holder.
 local function mark()
   local last, over = at(-1)
   if last then
-    redis.call('SET', KEYS[1], '* 0 ' .. string.match(last, '^%S+ %S+ (.*)$'), 'PX', over - now)
+    redis.call('SET', KEYS[1], (readers and '* r ' or '* 0 ') .. string.match(last, '^%S+ %S+ (.*)$'), 'PX', over - now)
     redis.call('PEXPIRE', KEYS[4], over - now + 1000)
   end
   return last
 end
-
--- crowd returns the number of holders and waiters before the claim, and the least number of
--- others that one of them allows. If the claim does not wait, it counts all waiters. If also
--- is given, crowd calls it for each waiter that fits, and stops at the first that does not.
-local function crowd(also)
-  local n, room = 0, ` + anyOthers + `
-  for _, holder in ipairs(redis.call('ZRANGE', KEYS[4], 0, -1)) do
-    n, room = n + 1, math.min(room, string.match(holder, '^%S+ (%d+)'))
-  end
-  for _, waiter in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
-    if waiter == id then
-      break
-    end
-    local entry = redis.call('HGET', KEYS[3], waiter) or ''
-    local deadline, allows, channel = string.match(entry, '^(%d+) %d+ (%d+) %d+ (%S+)')
-    if deadline and tonumber(deadline) >= now then
-      room = math.min(room, allows)
-      if also and (n > room or not also(waiter, channel, entry)) then
-        break
-      end
-      n = n + 1
-    else
-      redis.call('ZREM', KEYS[2], waiter)
-      redis.call('HDEL', KEYS[3], waiter)
-    end
-  end
-  return n, room
-end
 `
 
-// wake tells those waiters to take the lock that may have it beside its holders. One that
-// does not take it within the life of an offer counts as dead.
-const wake = `
-local function wake()
-  if redis.call('ZRANGE', KEYS[2], 0, 0)[1] then
-    crowd(function(waiter, channel, entry)
-      local deadline, offer, allows, number, rest = string.match(entry, '^(%d+) (%d+) (%d+) (%d+)(.*)$')
-      if number == '0' then
-        return true -- it was told
-      end
-      redis.call('HSET', KEYS[3], waiter, string.format('%.0f', math.min(deadline, now + offer)) .. ' ' .. offer .. ' ' .. allows .. ' 0' .. rest)
-      return type(redis.pcall('PUBLISH', channels .. channel, waiter .. ' 0')) == 'number'
-    end)
+// admit is a function that wakes the waiters at the head of the queue that fit beside n
+// holders, which allow room others. A woken waiter that does not take the lock within the life of
+// an offer counts as dead. admit reads at most 16 live waiters: each of them wakes the next when
+// it joins.
+//
+// If all waiters before the claim fit, it returns n and room with them counted.
+const admit = `
+local function admit(n, room)
+  local rank = 0
+  while rank < 16 and n <= room do
+    local w = waiterAt(rank)
+    if not w or w.id == id then
+      return n, room
+    end
+    local live = w.deadline >= now
+    if live and n > tonumber(w.others) then
+      return nil
+    end
+    if live and not w.notified and not w.format1 then
+      redis.call('HSET', KEYS[3], w.id, string.format('%.0f', math.min(w.deadline, now + w.offer))
+        .. ' ' .. w.offer .. ' ' .. w.others .. ' 0 ' .. w.channel .. ' ' .. w.owner)
+      live = notify(w)
+    end
+    if live then
+      rank, n, room = rank + 1, n + 1, math.min(room, tonumber(w.others))
+    else
+      leave(w.id)
+    end
   end
 end
 `
@@ -127,52 +133,45 @@ var anyOthers = strconv.Itoa(driver.Any)
 // the lock is not granted, it is that of takeScript, with the time that the first holder
 // to end has left.
 //
-// ARGV id, owner, ttl, channel or "", the life of an offer, the number of this Take,
-// others, prefix of the channels.
+// ARGV id, owner, ttl, channel or "", the life of an offer, others, prefix of the
+// channels, listeners as for freeScript.
 var joinScript = redisserver.NewScript(`
-local id, owner, ttl, channel, offer, number, others, channels = unpack(ARGV)
+local id, owner, ttl, channel, offer, others, channels, listeners = unpack(ARGV)
 local slot = ''
 if redis.call('ZRANK', KEYS[5], id) then
   return redis.error_reply('ERR this acquisition was given up')
 end
-` + together + wake + `
+` + together + queueFunctions + admit + `
 if foreign then
   return foreign
 end
+local holders, room, taken, own = census()
+slot = own or ''
+if expiry(member('+')) then
+  return redis.error_reply('ERR this acquisition was released')
+end
+local mine = expiry(member(''))
 local fits = mine or not held or string.sub(held, 1, #id + 1) == id .. ' ' or redis.call('ZRANK', KEYS[5], string.match(held, '^%S*'))
 if shared and not mine then
-  local n, room = crowd()
-  fits = n <= math.min(room, others)
+  local n, least = admit(holders, room)
+  fits = n and n <= math.min(least, tonumber(others))
 end
 if not fits then
   local _, over = at(0)
   local left = over and over - now or redis.call('PTTL', KEYS[1])
-  if channel == '' then
-    local key = KEYS[2]
-    return ` + byReplica + ` or {held, left, 0}
-  end
-  redis.call('ZADD', KEYS[2], 'NX', t[1] .. string.format('%06d', t[2]), id)
-  redis.call('HSET', KEYS[3], id, string.format('%.0f', now + ` + queueLife + `)
-    .. ' ' .. offer .. ' ' .. others .. ' ' .. number .. ' ' .. channel .. ' ' .. owner)
-  redis.call('PEXPIRE', KEYS[2], ` + queueLife + `)
-  redis.call('PEXPIRE', KEYS[3], ` + queueLife + `)
-  return {held, left, redis.call('ZRANK', KEYS[2], id)}
+` + enqueue + `
 end
 if slot == '' and others ~= '` + anyOthers + `' then
   local free = 0
-  while slots[free] do
+  while taken[free] do
     free = free + 1
   end
-  slot = '#' .. free
-  me = id .. ' ' .. others .. slot .. ' ' .. owner
+  slot, readers = '#' .. free, false
 end
-redis.call('ZADD', KEYS[4], math.max(now + ttl, mine or 0), me) -- a late copy must not cut what was added since
+redis.call('ZADD', KEYS[4], math.max(now + ttl, mine or 0), member('')) -- a late copy must not cut what was added since
 mark()
-if redis.call('ZREM', KEYS[2], id) == 1 then
-  redis.call('HDEL', KEYS[3], id)
-end
-id = '' -- it waits no more, so wake looks at all who do
-wake()
+leave(id)
+admit(mine and holders or holders + 1, math.min(room, tonumber(others)))
 return tonumber(string.sub(slot, 2)) or 0
 `)
 
@@ -183,6 +182,8 @@ return tonumber(string.sub(slot, 2)) or 0
 var stayScript = redisserver.NewScript(`
 local id, owner, ttl, others, slot = unpack(ARGV)
 ` + together + `
+local me = member('')
+local mine = expiry(me)
 if not mine then
   local key = KEYS[4]
   return ` + byReplica + ` or 0
@@ -199,16 +200,24 @@ return 1
 var leaveScript = redisserver.NewScript(`
 local id, channels, listeners, keep, ttl, others, owner, slot = unpack(ARGV)
 local void = KEYS[5]
-` + together + wake + passing + `
+` + together + queueFunctions + admit + `
+if slot == '' and others ~= '` + anyOthers + `' then
+  local _, _, _, own = census()
+  slot = own or ''
+end
+local mine = expiry(member('')) or expiry(member('+'))
 if mine and keep ~= '0' then
-  redis.call('ZADD', KEYS[4], now + keep, me)
+  redis.call('ZADD', KEYS[4], now + keep, member('+'))
+  redis.call('ZREM', KEYS[4], member(''))
   mark()
   return 0
 end
 if mine then
-  redis.call('ZREM', KEYS[4], me)
+  redis.call('ZREM', KEYS[4], member(''), member('+'))
   if mark() then
-    wake()
+    if redis.call('PTTL', KEYS[2]) ~= -2 then
+      admit(census())
+    end
   else
     pass()
   end
@@ -229,7 +238,7 @@ func (e *entry) shareKeys() []any {
 func (s *store) join(c *driver.Claim, e *entry, x *exchange) redisserver.Request {
 	args := append(e.shareKeys(), e.keys.Void())
 	return joinScript.Run(len(args), append(args,
-		&c.ID, &c.Owner, &x.ttl, s.channelFor(c, e), offerOf(c).Milliseconds(), e.number, c.Others, &s.channels)...)
+		&c.ID, &c.Owner, &x.ttl, s.channelFor(c, e), offerOf(c).Milliseconds(), c.Others, &s.channels, s.listeners())...)
 }
 
 func (s *store) leave(c *driver.Claim, e *entry) redisserver.Request {

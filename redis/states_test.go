@@ -106,6 +106,11 @@ func TestStates(t *testing.T) {
 			s := startServer(t)
 			ctx, st, admin := t.Context(), openStore(t, s.url("")), s.admin()
 			before, waits := st.lock(t, "before"), st.enqueue(t, "before")
+			channel := st.channels + st.sub.Name
+			messages := admin.Subscribe(ctx, channel)
+			defer messages.Close()
+			_, err := messages.ReceiveTimeout(ctx, 10*time.Second)
+			must(t, err)
 
 			c.enter(t, s, admin)
 			for _, says := range []string{cmp.Or(c.set, c.says), c.says} {
@@ -127,8 +132,13 @@ func TestStates(t *testing.T) {
 			after := st.lock(t, "during")
 			must(t, after.Free(ctx))
 			if c.release != nil {
-				if word := st.firstWord(t, admin, waits); word != "after" {
-					t.Errorf("a waiter was told %q of a lock that was not freed", word)
+				must(t, admin.Publish(ctx, channel, "after").Err())
+				for text := ""; text != "after"; {
+					m, err := messages.ReceiveTimeout(ctx, 10*time.Second)
+					must(t, err)
+					if text = m.(*goredis.Message).Payload; strings.Contains(text, waits.ID) {
+						t.Errorf("a waiter was told %q of a lock that was not freed", text)
+					}
 				}
 				must(t, before.Free(ctx))
 			}
@@ -138,20 +148,6 @@ func TestStates(t *testing.T) {
 			}
 		})
 	}
-}
-
-// firstWord is what the waiter was told first, which is "after" if it was nothing yet.
-func (s *store) firstWord(t *testing.T, admin *goredis.Client, c claim) (word string) {
-	t.Helper()
-	within(t, 10*time.Second, "a message to the waiter", func() bool {
-		must(t, admin.Publish(t.Context(), s.channels+s.sub.Name, c.ID+" after").Err())
-		select {
-		case word = <-s.entry(c).look:
-		case <-time.After(100 * time.Millisecond):
-		}
-		return word != "" // which is said when the connection was made anew
-	})
-	return word
 }
 
 func TestLoading(t *testing.T) {
@@ -344,17 +340,13 @@ func TestEviction(t *testing.T) {
 	must(t, client.ConfigSet(ctx, "maxmemory-policy", "noeviction").Err())
 	ours, theirs := openStore(t, s.url("")), onClient(t, client, Options{})
 	ours.lock(t, "n")
-	own := *client.Options()
-	own.OnConnect = func(context.Context, *goredis.Conn) error { return nil }
-	calling := goredis.NewClient(&own)
-	defer calling.Close()
-	busy := onClient(t, calling, Options{})
+	busy := onClient(t, struct{ goredis.UniversalClient }{client}, Options{})
 	busy.enqueue(t, "n")
 	must(t, client.ConfigSet(ctx, "maxmemory-policy", "allkeys-lru").Err())
 	for _, kind := range []string{"normal", "pubsub"} {
 		client.ClientKillByFilter(ctx, "type", kind)
 	}
-	for what, st := range map[string]*store{"by URL": ours, "on a client": theirs, "on one that calls a user's function": busy} {
+	for what, st := range map[string]*store{"by URL": ours, "on a client": theirs, "on a wrapper": busy} {
 		within(t, 10*time.Second, what+": the policy to be seen", func() bool {
 			err := st.claim("n").Take(ctx)
 			return errors.Is(err, driver.ErrUnsupported) && strings.Contains(err.Error(), "allkeys-lru")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,8 +20,9 @@ import (
 // store is package redis' [driver.Store].
 type store struct {
 	client   goredis.UniversalClient
-	owned    bool               // the opener made client
-	wires    *redisserver.Wires // our own connections, whose requests end with ctx; nil if we use the client's
+	owned    goredis.UniversalClient // the client that the opener made, or nil
+	pool     *redisserver.Pool       // our own connections; nil if we use the client's
+	masters  *goredis.ClusterClient  // client, or what it wraps; nil if that is no ClusterClient
 	prefix   string
 	channels string // the start of the channels' names
 	cluster  bool
@@ -41,7 +41,7 @@ func (s *store) Traits() driver.Traits {
 	t := driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "redis", Ends: driver.EndsClock, Extend: true, Shared: true, Slots: true,
 		MinTTL: 100 * time.Millisecond, MaxTTL: 30 * 24 * time.Hour,
-	}, Slack: 2 * time.Millisecond, Batch: 128, Calls: 4, Prompt: s.wires != nil}
+	}, Slack: 2 * time.Millisecond, Batch: 128, Calls: 4, Prompt: s.pool != nil && s.pool.Prompt()}
 	if s.counters != nil {
 		t.Fencing = driver.FencingVolatile
 	}
@@ -56,10 +56,10 @@ func (s *store) Traits() driver.Traits {
 // entry is the Data of a claim.
 type entry struct {
 	keys   redisserver.Keys
-	look   chan string // gets a value when the waiter should ask again: the number of the Take that an offer answers, or "". nil if the claim never queued
-	slot   string      // "#" and the number of a slot that was granted
-	number int32       // of the last Take
-	unsure bool        // a Take had no answer: a copy of it may come late
+	look   chan struct{} // gets a value when the waiter should ask again; nil if the claim never queued
+	slot   string        // "#" and the number of a slot that was granted
+	polls  int32         // how many Takes in a row have queued without a subscription
+	unsure bool          // a Take had no answer: a copy of it may come late
 }
 
 // exchange is one request of a call, with the memory that it points to. It is not part of
@@ -71,13 +71,6 @@ type exchange struct {
 	words [6]any // of SET
 }
 
-func (e *entry) wake(number string) {
-	select {
-	case e.look <- number:
-	default:
-	}
-}
-
 // Do implements [driver.Store]. It sends all requests together. If a plain SET finds the
 // lock held, a second request is needed to queue, or to learn who holds it.
 func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
@@ -87,6 +80,10 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 	}
 	if evicts := s.evicts.Load(); evicts != nil {
 		claims = refuse(claims, *evicts)
+	} else if s.pool != nil {
+		if err := s.pool.Refusal(); err != nil {
+			claims = refuse(claims, err)
+		}
 	}
 	for len(claims) > 0 {
 		exchanges := make([]exchange, len(claims))
@@ -123,15 +120,26 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 // send sends the requests of a call. few is the error if too few replicas have what was
 // granted.
 func (s *store) send(ctx context.Context, claims []*driver.Claim, requests []*redisserver.Request) (few error) {
-	switch {
-	case s.replicas.of > 0 && slices.ContainsFunc(claims, func(c *driver.Claim) bool { return c.Op != driver.Free }):
+	if s.replicas.of > 0 && slices.ContainsFunc(claims, func(c *driver.Claim) bool { return c.Op != driver.Free }) {
 		return s.replicated(ctx, claims, requests)
-	case s.wires != nil:
-		s.wires.Send(ctx, requests...)
-	default:
-		redisserver.Send(ctx, s.client, requests...)
 	}
+	s.sendTo(ctx, s.client, claims[0].Op, requests)
 	return nil
+}
+
+// sendTo sends requests on connections that the application's commands cannot occupy. client is
+// s.client, or one of its masters.
+func (s *store) sendTo(ctx context.Context, client goredis.UniversalClient, op driver.Op, requests []*redisserver.Request) {
+	switch {
+	case s.pool != nil && op == driver.Renew:
+		s.pool.Renew(ctx, requests...)
+	case s.pool != nil:
+		s.pool.Send(ctx, requests...)
+	case s.owned != nil:
+		redisserver.Send(ctx, client, requests...)
+	default:
+		redisserver.SendPipelined(ctx, client, requests...)
+	}
 }
 
 // take returns the request for a lock: a plain SET if there are no tokens and the lock is
@@ -143,7 +151,6 @@ func (s *store) take(c *driver.Claim, x *exchange) redisserver.Request {
 		e = &entry{keys: redisserver.KeysOf(s.prefix, c.Name)}
 		c.Data = e
 	}
-	e.number++ // so an offer that is older than this request does not count as its answer
 	x.ttl = redisserver.NewLife(c.TTL, c.Sent)
 	if c.Others > 0 {
 		return s.join(c, e, x)
@@ -157,7 +164,7 @@ func (s *store) take(c *driver.Claim, x *exchange) redisserver.Request {
 		args = append(args, s.counters.key(e.keys.Lock))
 	}
 	keys := len(args)
-	return takeScript.Run(keys, append(args, &c.ID, &c.Owner, &x.ttl, channel, offerOf(c).Milliseconds(), e.number)...)
+	return takeScript.Run(keys, append(args, &c.ID, &c.Owner, &x.ttl, channel, offerOf(c).Milliseconds())...)
 }
 
 // set returns a plain SET for a lock.
@@ -221,60 +228,9 @@ func (s *store) answered(c *driver.Claim, e *entry, reply []any) {
 	}
 	if e.look != nil {
 		c.State, c.Again = driver.Queued, redisserver.LookAgain(c.Left, before)
-		if up, _ := s.sub.State(); !up {
-			c.Again = redisserver.LookOften(c.Left)
+		if e.polls > 0 { // short holds pass on quickly, long ones cost few requests
+			c.Again = min(redisserver.LookOften(c.Left), time.Duration(e.polls)*pollStep)
 		}
-	}
-}
-
-// offerOf returns how long an offer stays valid. A stopped waiter delays the others by that
-// much, and a slow one must send its first renewal within it.
-func offerOf(c *driver.Claim) time.Duration { return min(time.Second, c.TTL) }
-
-// channelFor returns the channel on which the claim hears of its turn, or "" if it does not
-// queue.
-func (s *store) channelFor(c *driver.Claim, e *entry) string {
-	if !c.Queue {
-		return ""
-	}
-	queued := e.look != nil
-	if !queued {
-		e.look = make(chan string, 1)
-	}
-	if s.mute || !s.sub.Listen(c.ID, e.wake) && !queued {
-		e.look = nil
-		return ""
-	}
-	return s.sub.Name
-}
-
-// Wait implements [driver.Waiter]. The first call makes the subscription.
-//
-// An offer that answers the last Take was made after that Take was sent. So the claim has
-// the lock from then on for at least the life of an offer. If most of that is left, Wait
-// answers Granted without another request, and the first renewal gives the lock its whole
-// time to live.
-func (s *store) Wait(ctx context.Context, c *driver.Claim) {
-	if e := c.Data.(*entry); e.look != nil { //nolint:forcetypeassert // take's
-		select {
-		case number := <-e.look:
-			offer := offerOf(c)
-			if c.Others == 0 && number == strconv.Itoa(int(e.number)) && s.counters == nil && s.replicas.of == 0 && driver.Now().Sub(c.Sent) < offer/4 {
-				s.sub.Leave(c.ID)
-				c.Answer = driver.Answer{State: driver.Granted, From: c.Sent, Left: min(offer, c.TTL/2-time.Millisecond)}
-			}
-		case <-ctx.Done():
-		}
-		return
-	}
-	if !s.mute && s.sub.Start(ctx) {
-		return // now it can queue
-	}
-	t := time.NewTimer(redisserver.LookOften(c.Left))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 
@@ -423,13 +379,13 @@ func refuse(claims []*driver.Claim, why error) (others []*driver.Claim) {
 
 // Close implements [driver.Store].
 func (s *store) Close() error {
-	s.sub.Close()
 	var errs [2]error
-	if s.wires != nil {
-		errs[0] = s.wires.Close()
+	if s.pool != nil {
+		errs[0] = s.pool.Close()
 	}
-	if s.owned {
-		errs[1] = s.client.Close()
+	s.sub.Close()
+	if s.owned != nil {
+		errs[1] = s.owned.Close()
 	}
 	return errors.Join(errs[:]...)
 }

@@ -1,10 +1,8 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -103,48 +101,6 @@ func TestHandOff(t *testing.T) {
 	}
 }
 
-// Wait grants the lock only by an offer that answers the claim's last Take, and only
-// while that is surely good for long enough.
-func TestWaitGrants(t *testing.T) {
-	srv := startServer(t)
-	ctx, admin, s := t.Context(), srv.admin(), openStore(t, srv.url(""))
-	wait := func(c claim) driver.State {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-		if s.Wait(ctx, &c.Claim.Claim); ctx.Err() != nil {
-			t.Fatal("waited 10s for a message")
-		}
-		return c.State
-	}
-	first, c := openStore(t, srv.url("")).lock(t, "n"), s.enqueue(t, "n")
-	must(t, admin.Publish(ctx, s.channels+s.sub.Name, c.ID+" "+strconv.Itoa(int(s.entry(c).number)-1)).Err())
-	if state := wait(c); state != driver.Queued {
-		t.Errorf("state %d by an offer to an earlier Take", state)
-	}
-	within(t, 10*time.Second, "a prompt server", func() bool { // the machine may be busy
-		c.queue(t)
-		must(t, first.Free(ctx))
-		if wait(c) == driver.Granted {
-			return true
-		}
-		must(t, c.Free(ctx))
-		first, c = openStore(t, srv.url("")).lock(t, "n"), s.enqueue(t, "n")
-		return false
-	})
-	if c.From != c.Sent || c.Left <= 0 || c.Left > time.Second {
-		t.Errorf("granted: %+v", c.Answer)
-	}
-	must(t, c.Renew(ctx))
-	late := s.enqueue(t, "n")
-	time.Sleep(300 * time.Millisecond) // an offer is known to be good for less
-	must(t, c.Free(ctx))
-	if state := wait(late); state != driver.Queued {
-		t.Errorf("state %d by an offer that may be over soon", state)
-	}
-	must(t, late.Take(ctx))
-}
-
 func TestGivenUpOfferIsPassedOn(t *testing.T) {
 	srv := startServer(t)
 	c1 := openStore(t, srv.url("")).lock(t, "n")
@@ -161,6 +117,8 @@ func TestDeadWaiterCostsNothing(t *testing.T) {
 	dead.enqueue(t, "n")
 	c3 := openStore(t, srv.url("")).enqueue(t, "n")
 	dead.sub.Close() // as a kill does
+	admin, channel := srv.admin(), dead.channels+dead.sub.Name
+	within(t, 10*time.Second, "the server to notice", func() bool { return admin.PubSubNumSub(t.Context(), channel).Val()[channel] == 0 })
 	must(t, c1.Free(t.Context()))
 	c3.takeOver(t)
 }

@@ -91,7 +91,8 @@ func (a *address) client(lookForEviction bool) goredis.UniversalClient {
 	o := a.Options(dialTimeout, ioTimeout)
 	o.Addrs, o.MasterName, o.IsClusterMode = a.addrs, a.master, a.cluster
 	o.SentinelUsername, o.SentinelPassword = a.sentinelUser, a.sentinelPassword
-	if lookForEviction {
+	o.ConnMaxIdleTime = time.Minute                       // firewalls drop idle connections silently
+	if lookForEviction && (a.cluster || a.master != "") { // for one server the Pool checks it
 		o.OnConnect = redisserver.RefuseEviction
 	}
 	return goredis.NewUniversalClient(&o)

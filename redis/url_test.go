@@ -206,6 +206,8 @@ func TestExpiredCertificate(t *testing.T) {
 	l, err := New(t.Context(), client, Options{})
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
+	must(t, client.ClientKillByFilter(t.Context(), "type", "normal", "skipme", "yes").Err())
+	time.Sleep(10 * time.Millisecond) // so that the connection is checked before it is used
 	years.Store(200)
 	if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrUnavailable) || !strings.Contains(err.Error(), "expired") {
 		t.Errorf("%v, want %v that says why", err, lock.ErrUnavailable)

@@ -16,10 +16,13 @@ import (
 // have the same locks.
 func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, redlock bool) ([]checkup.Finding, error) {
 	info, err := client.Info(ctx).Result()
-	if err != nil {
+	var all []checkup.Finding
+	if NotPermitted(err) {
+		all = append(all, checkup.Unchecked(addr+": eviction policy, memory, snapshots, replicas and connections",
+			"INFO is not permitted; a server that evicts locks would go unnoticed", "grant +info, or as an administrator run: redis-cli INFO"))
+	} else if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, Explain(err))
 	}
-	var all []checkup.Finding
 	found := func(grave bool, what, why, mend string) {
 		all = append(all, checkup.Finding{Grave: grave, What: addr + ": " + what, Why: why, Mend: mend})
 	}
@@ -43,7 +46,14 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, r
 	if InfoField(info, "rdb_last_bgsave_status") == "err" {
 		found(true, "the last snapshot failed", "with stop-writes-on-bgsave-error, the default, the server takes no locks until one succeeds", "see the server's log, free its disk, then: redis-cli BGSAVE")
 	}
-	if saves, err := client.ConfigGet(ctx, "*append*").Result(); err == nil {
+	saves, err := client.ConfigGet(ctx, "*append*").Result()
+	if err != nil && !Answered(err) {
+		return all, fmt.Errorf("%s: %w", addr, Explain(err))
+	}
+	if saves["appendonly"] == "" && InfoField(info, "aof_enabled") == "0" {
+		saves = map[string]string{"appendonly": "no"}
+	}
+	if saves["appendonly"] != "" {
 		switch {
 		case saves["appendonly"] != "yes" && redlock:
 			found(false, "it keeps nothing on disk", "after a restart it has no vote for max_ttl, a minute by default", set("appendonly", "yes", "appendfsync", "always"))
@@ -54,8 +64,9 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, r
 		case saves["no-appendfsync-on-rewrite"] == "yes":
 			found(false, "no-appendfsync-on-rewrite is yes", "while it rewrites its file, a crash of its host can lose locks whatever appendfsync says", set("no-appendfsync-on-rewrite", "no"))
 		}
-	} else if !NotPermitted(err) {
-		return all, fmt.Errorf("%s: %w", addr, Explain(err))
+	} else {
+		all = append(all, checkup.Unchecked(addr+": persistence (appendonly, appendfsync)",
+			"CONFIG GET does not show these settings; a restart may lose locks", "grant +config|get, or as an administrator run: redis-cli CONFIG GET '*append*'"))
 	}
 	if most, now := number("maxclients"), number("connected_clients"); most > 0 && now > most/10*9 {
 		found(true, fmt.Sprintf("%d of %d connections are in use", now, most), "a new process cannot connect to take a lock, nor one that lost its connection to renew it", set("maxclients", strconv.FormatInt(2*most, 10)))

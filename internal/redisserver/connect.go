@@ -1,6 +1,7 @@
 package redisserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -55,20 +56,19 @@ func ParseAccess(u *driver.URL, secure string) Access {
 }
 
 // Options returns the options of a client that sends each request once and obeys deadlines.
-// dial is the time-out for a new connection, and io that for an answer.
+// dial is the timeout for a new connection, without its DNS look-up, and io that for a reply.
 func (a *Access) Options(dial, io time.Duration) goredis.UniversalOptions {
 	return goredis.UniversalOptions{
 		DB: a.DB, Username: a.User, Password: a.Password, PoolSize: a.PoolSize,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, dial)
-			defer cancel()
-			return checked(a.dial(ctx, network, addr))
+			return checked(a.dial(ctx, network, addr, dial))
 		},
-		DialTimeout:   dial,
-		DialerRetries: 1,
-		ReadTimeout:   io,
-		WriteTimeout:  io,
-		MaxRetries:    -1,
+		DialTimeout:      lookupTimeout + dial,
+		PipelinePoolSize: -1, // a second pool would exceed PoolSize
+		DialerRetries:    1,
+		ReadTimeout:      io,
+		WriteTimeout:     io,
+		MaxRetries:       -1,
 		// We do not need RESP 3, with which go-redis looks for pushed messages before
 		// each request.
 		Protocol:                 2,
@@ -94,20 +94,18 @@ func Lean(theirs *goredis.Options) goredis.Options {
 }
 
 // dial obeys ctx during the TLS handshake too, unlike go-redis' own dialer.
-func (a *Access) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	dialer := &net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}}
+func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Duration) (net.Conn, error) {
 	if a.TLS == nil {
-		return dialer.DialContext(ctx, network, addr)
+		return dialTCP(ctx, network, addr, timeout)
 	}
-	conn, err := (&tls.Dialer{NetDialer: dialer, Config: a.TLS}).DialContext(ctx, network, addr)
+	host, _, _ := net.SplitHostPort(addr)
+	conn, err := a.dialTLS(ctx, network, addr, cmp.Or(a.TLS.ServerName, host), timeout)
 	if a.isLearned(addr) {
 		for _, host := range a.hosts {
 			if _, misnamed := errors.AsType[x509.HostnameError](err); !misnamed {
 				break
 			}
-			config := a.TLS.Clone()
-			config.ServerName = host
-			if c, e := (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, network, addr); e == nil {
+			if c, e := a.dialTLS(ctx, network, addr, host, timeout); e == nil {
 				conn, err = c, nil
 			}
 		}
@@ -116,6 +114,23 @@ func (a *Access) dial(ctx context.Context, network, addr string) (net.Conn, erro
 		err = fmt.Errorf("TLS handshake: %w (if the server speaks no TLS, use %s://)", err, a.Plain)
 	}
 	return conn, err
+}
+
+func (a *Access) dialTLS(ctx context.Context, network, addr, serverName string, timeout time.Duration) (net.Conn, error) {
+	raw, err := dialTCP(ctx, network, addr, timeout)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	config := a.TLS.Clone()
+	config.ServerName = serverName
+	conn := tls.Client(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 // isLearned reports whether an address is an IP address that Sentinels or a Cluster told, not

@@ -87,7 +87,7 @@ func Explain(err error) error {
 		err = &brief{err}
 	}
 	for _, p := range passing {
-		if hasCode(text, p) {
+		if hasCode(text, p) || strings.Contains(text, "access a non local key") { // a hash slot migrates
 			return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 		}
 	}
@@ -155,7 +155,8 @@ func NotPermitted(err error) bool {
 // Unsent reports whether a request that failed with err surely did nothing at
 // the server.
 func Unsent(err error) bool {
-	return neverReached(err) ||
+	_, noConn := errors.AsType[*connectError](err)
+	return noConn || neverReached(err) ||
 		errors.Is(err, goredis.ErrPoolTimeout) || errors.Is(err, goredis.ErrPoolExhausted) || errors.Is(err, goredis.ErrClosed) ||
 		turnedAway(err)
 }

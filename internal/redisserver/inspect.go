@@ -200,7 +200,7 @@ func tell(ctx context.Context, client goredis.UniversalClient, prefix string, e 
 
 // servers returns the server of client, or all masters of a Cluster.
 func servers(ctx context.Context, client goredis.UniversalClient) ([]goredis.UniversalClient, error) {
-	cluster, ok := client.(*goredis.ClusterClient)
+	cluster, ok := Unwrap(client).(*goredis.ClusterClient)
 	if !ok {
 		return []goredis.UniversalClient{client}, nil
 	}
@@ -220,6 +220,8 @@ func servers(ctx context.Context, client goredis.UniversalClient) ([]goredis.Uni
 // tools copy keys so, and the lock of a dead holder would stay for ever. Five minutes are more than
 // most times to live, in case the holder is alive.
 //
+// A released lock that only MinHold keeps has a plus sign before its token, and is deleted.
+//
 // KEYS lock
 // ARGV id
 //
@@ -229,7 +231,9 @@ local held, id = redis.call('GET', KEYS[1]), ARGV[1]
 if held and string.sub(held, 1, 2) == '* ' then
   return -1
 end
-if held and string.sub(held, 1, #id + 1) == id .. ' ' then
+if held and string.sub(held, 1, #id + 2) == id .. ' +' then
+  return redis.call('DEL', KEYS[1])
+elseif held and string.sub(held, 1, #id + 1) == id .. ' ' then
   redis.call('SET', KEYS[1], id .. '!' .. string.sub(held, #id + 1), 'KEEPTTL')
 elseif not held or string.sub(held, 1, #id + 1) ~= id .. '!' then
   return 0
@@ -240,10 +244,40 @@ end
 return 1
 `)
 
+// revokeSharedScript removes a reader or slot holder that has released the lock, and that
+// only MinHold keeps.
+//
+// KEYS lock, holders
+// ARGV id
+//
+// It answers 1, or 0 if there is no such holder, or -1 if the holder has not released.
+var revokeSharedScript = NewScript(`
+if string.sub(redis.call('GET', KEYS[1]) or '', 1, 2) ~= '* ' then
+  return 0
+end
+for _, holder in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
+  local id, released = string.match(holder, '^(%S+) [%d#]+(%+?)')
+  if id == ARGV[1] then
+    if released == '' then
+      return -1
+    end
+    redis.call('ZREM', KEYS[2], holder)
+    local t, expires = redis.call('TIME'), redis.call('ZRANGE', KEYS[2], -1, -1, 'WITHSCORES')[2]
+    redis.call('PEXPIRE', KEYS[1], expires and expires - t[1] * 1000 - math.floor(t[2] / 1000) or 0)
+    return 1
+  end
+end
+return 0
+`)
+
 // Revoke marks the lock of a holder as taken away.
 func Revoke(ctx context.Context, client goredis.UniversalClient, prefix string, e driver.Entry) error {
-	r := revokeScript.Run(1, KeysOf(prefix, e.Name).Lock, e.ID)
-	Send(ctx, client, &r)
+	k := KeysOf(prefix, e.Name)
+	r := revokeScript.Run(1, k.Lock, e.ID)
+	if Send(ctx, client, &r); r.Val() == int64(-1) {
+		r = revokeSharedScript.Run(2, k.Lock, k.Holders(), e.ID)
+		Send(ctx, client, &r)
+	}
 	switch {
 	case r.Err() != nil:
 		return Explain(r.Err())

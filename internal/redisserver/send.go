@@ -62,12 +62,22 @@ func (Request) NoRetry() bool { return true }
 // Send sends the requests together on one connection, or on one to each server of a
 // Cluster, and waits for the answers. It sends nothing again that may have been carried out.
 func Send(ctx context.Context, client goredis.UniversalClient, requests ...*Request) {
+	send(ctx, client, len(requests) > 1, requests)
+}
+
+// SendPipelined is like Send, but sends even a single request as a pipeline. go-redis has a
+// separate pool for pipelines, which the application's blocking commands do not exhaust.
+func SendPipelined(ctx context.Context, client goredis.UniversalClient, requests ...*Request) {
+	send(ctx, client, true, requests)
+}
+
+func send(ctx context.Context, client goredis.UniversalClient, pipelined bool, requests []*Request) {
 	for _, r := range requests { // they may have been sent before
 		r.SetVal(nil)
 		r.SetErr(nil)
 	}
 	var err error
-	if len(requests) == 1 {
+	if !pipelined {
 		err = client.Process(ctx, requests[0])
 	} else {
 		pipeline := client.Pipeline()
@@ -86,7 +96,7 @@ func Send(ctx context.Context, client goredis.UniversalClient, requests ...*Requ
 	}
 	Missed(ctx, client, requests[0].Err())
 	if slices.ContainsFunc(requests, (*Request).isUnknown) {
-		sendSources(ctx, client, requests)
+		sendSources(ctx, client, pipelined, requests)
 	}
 }
 
@@ -94,7 +104,10 @@ func Send(ctx context.Context, client goredis.UniversalClient, requests ...*Requ
 // the node may have died. By itself it does so once a minute, and when a node says that a slot
 // has moved.
 func Missed(ctx context.Context, client goredis.UniversalClient, err error) {
-	if cluster, ok := client.(*goredis.ClusterClient); ok && err != nil && (!Answered(err) || goredis.HasErrorPrefix(err, "MOVED")) {
+	if err == nil || Answered(err) && !goredis.HasErrorPrefix(err, "MOVED") {
+		return
+	}
+	if cluster, ok := Unwrap(client).(*goredis.ClusterClient); ok {
 		cluster.ReloadState(ctx)
 	}
 }
@@ -108,7 +121,7 @@ func (r *Request) isUnknown() bool {
 
 // sendSources sends the source of each script that the server does not know, and again the
 // WAIT for all requests, if the last is one.
-func sendSources(ctx context.Context, client goredis.UniversalClient, requests []*Request) {
+func sendSources(ctx context.Context, client goredis.UniversalClient, pipelined bool, requests []*Request) {
 	var again []*Request
 	for _, r := range requests {
 		if r.isUnknown() {
@@ -118,7 +131,7 @@ func sendSources(ctx context.Context, client goredis.UniversalClient, requests [
 	}
 	last := requests[len(requests)-1]
 	if last.Args()[0] != "wait" {
-		Send(ctx, client, again...)
+		send(ctx, client, pipelined, again)
 		return
 	}
 	before, _ := last.Val().(int64) // how many replicas have what was done the first time

@@ -10,6 +10,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 )
 
 // InfoField returns a field of INFO's answer.
@@ -68,9 +69,18 @@ func RefuseEviction(ctx context.Context, c *goredis.Conn) error {
 // themselves.
 //
 // KEYS lock, queue, waiters
-// ARGV "1" with tokens, a channel.
+// ARGV "1" with tokens, a channel, "1" to write nothing. Redis 6 cannot check a right
+// without running the command: there the read-only check leaves out HSET and INCR.
 var rightsScript = NewScript(`
 local function allowed(...)
+  if ARGV[3] == '1' then
+    if redis.acl_check_cmd then
+      local known, permitted = pcall(redis.acl_check_cmd, ...)
+      return not (known and permitted) and string.lower((...))
+    elseif (...) == 'HSET' or (...) == 'INCR' then
+      return false
+    end
+  end
   local reply = redis.pcall(...)
   local err = type(reply) == 'table' and reply.err
   if err and (string.find(err, 'NOPERM', 1, true) or string.find(err, 'user executing the script', 1, true) or string.find(err, 'ACL failure', 1, true) or string.find(err, 'nknown .*command')) then
@@ -99,7 +109,7 @@ func CheckRights(ctx context.Context, client goredis.UniversalClient, prefix, ch
 	}
 	var r Request
 	for _, script := range []*Script{rightsScript.Whole(), rightsScript} { // tests EVAL, then EVALSHA
-		r = script.Run(3, lock, lock+queueSuffix, lock+waitersSuffix, counter, channels+"rights")
+		r = script.Run(3, lock, lock+queueSuffix, lock+waitersSuffix, counter, channels+"rights", checkup.IsReadOnly(ctx))
 		if Send(ctx, client, &r); r.Err() != nil {
 			return false, Explain(r.Err())
 		}

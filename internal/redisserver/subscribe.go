@@ -6,11 +6,14 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/driver"
 )
 
 const (
@@ -35,6 +38,7 @@ type Subscription struct {
 
 	client      goredis.UniversalClient
 	channel     string                // the prefix and Name
+	channels    []string              // channel, and those on which format 1 notifies
 	counts      bool                  // PUBLISH counts all listeners
 	reconnected func(context.Context) // called when the subscription is up again; may be nil
 
@@ -62,7 +66,9 @@ func NewSubscription(client goredis.UniversalClient, channels string, counts boo
 	name := rand.Text()
 	return &Subscription{
 		Name: name, client: client, channel: channels + name, counts: counts, reconnected: reconnected,
-		waiters: make(map[string]func(string)), changed: make(chan struct{}), echo: make(chan struct{}, 1),
+		// A format 1 release reads the third field of a waiter's entry, Others, as its channel.
+		channels: []string{channels + name, channels + "0", channels + strconv.Itoa(driver.Any)},
+		waiters:  make(map[string]func(string)), changed: make(chan struct{}), echo: make(chan struct{}, 1),
 	}
 }
 
@@ -133,7 +139,7 @@ func (s *Subscription) run(ctx context.Context, done chan struct{}) {
 	defer close(done)
 	failures := 0
 	for ctx.Err() == nil {
-		pubsub := s.client.Subscribe(ctx, s.channel)
+		pubsub := s.client.Subscribe(ctx, s.channels...)
 		s.mu.Lock()
 		s.pubsub = pubsub
 		closed := s.closed
@@ -144,7 +150,9 @@ func (s *Subscription) run(ctx context.Context, done chan struct{}) {
 				failures = 0
 				switch m := m.(type) {
 				case *goredis.Subscription:
-					s.confirmed(ctx)
+					if m.Channel == s.channel {
+						s.confirmed(ctx)
+					}
 				case *goredis.Message:
 					s.message(m.Payload)
 				}
@@ -220,6 +228,9 @@ func (s *Subscription) message(text string) {
 	}
 	s.mu.Lock()
 	wake := s.waiters[id]
+	if wake == nil { // format 1 sends "<delay> <id>"
+		wake, word = s.waiters[word], ""
+	}
 	s.mu.Unlock()
 	if wake != nil {
 		wake(word)
@@ -313,7 +324,10 @@ func (s *Subscription) Close() {
 	}
 	cancel()
 	if pubsub != nil {
-		pubsub.Close() //nolint:errcheck // it is given up
+		go pubsub.Close() //nolint:errcheck // it is given up
 	}
-	<-done
+	select {
+	case <-done:
+	case <-time.After(time.Second): // a user's callback blocks the connection; run ends when it returns
+	}
 }

@@ -136,8 +136,8 @@ func TestFewDialsInAnOutage(t *testing.T) {
 	must(t, h.Release(t.Context()))
 }
 
-// A wire is one connection, whatever the client of the user does with its own.
-func TestWiresAreOurOwn(t *testing.T) {
+// Sequential requests use one connection, whatever the client of the user does with its own.
+func TestPoolReusesItsConnection(t *testing.T) {
 	srv := startServer(t)
 	var conns atomic.Int64
 	client := goredis.NewClient(&goredis.Options{
@@ -149,13 +149,13 @@ func TestWiresAreOurOwn(t *testing.T) {
 		},
 	})
 	t.Cleanup(func() { client.Close() })
-	wires := redisserver.NewWires(client, false, nil)
-	defer wires.Close()
+	pool := redisserver.NewPool(client, false)
+	defer pool.Close()
 	for range 2 {
 		one, two := redisserver.Command("ping"), redisserver.Command("ping")
-		wires.Send(t.Context(), &one)
+		pool.Send(t.Context(), &one)
 		must(t, one.Err())
-		wires.Send(t.Context(), &one, &two)
+		pool.Send(t.Context(), &one, &two)
 		must(t, errors.Join(one.Err(), two.Err()))
 	}
 	if n := conns.Load(); n != 1 {

@@ -1,0 +1,45 @@
+package redis
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/interlock-go/lock/internal/checkup"
+	"github.com/interlock-go/lock/internal/expect"
+)
+
+func TestCheckupWithFewRights(t *testing.T) {
+	srv := startServer(t, "--appendonly", "yes", "--appendfsync", "always")
+	ctx, admin := checkup.ReadOnly(t.Context()), srv.admin()
+	for _, c := range []struct {
+		rules             []any
+		unchecked, faults int
+		says              string
+	}{
+		{[]any{"+@all"}, 0, 0, ""},
+		{[]any{"+@all", "-config"}, 1, 0, "appendfsync"},
+		{append(asAny(rights), "+incr"), 2, 0, "eviction"},
+		{[]any{"+@all", "-hset"}, 0, 1, "hset"},
+		{[]any{"+@all", "resetchannels"}, 0, 1, "publish"},
+	} {
+		must(t, admin.Do(ctx, append([]any{"acl", "setuser", "u", "reset", "on", ">pw", "~*", "&*"}, c.rules...)...).Err())
+		s, err := expect.Open(ctx, "redis://u:pw@"+srv.Addr()+"?fencing=counter")
+		must(t, err)
+		all, err := s.(checkup.Patient).Checkup(ctx)
+		must(t, err)
+		must(t, s.Close())
+		unchecked := 0
+		for _, f := range all {
+			if f.Unchecked {
+				unchecked++
+			}
+		}
+		if unchecked != c.unchecked || len(all)-unchecked != c.faults || !strings.Contains(fmt.Sprint(all), c.says) {
+			t.Errorf("with %v: %+v", c.rules, all)
+		}
+	}
+	if n := infoNumber(t, admin, "rdb_changes_since_last_save"); n != 0 {
+		t.Errorf("%d writes", n)
+	}
+}

@@ -1,0 +1,215 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/expect"
+)
+
+const (
+	lockKey    = "interlock:{n}"
+	queueKey   = lockKey + ":queue"
+	waitersKey = queueKey + ":waiters"
+)
+
+var kinds = map[string]lock.Option{"exclusive": lock.Owner("writer"), "shared": lock.Shared(), "slots": lock.Slots(2)}
+
+// awaitMessage returns once the claim's Wait has been woken.
+func (c claim) awaitMessage(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if c.s.Wait(ctx, &c.Claim.Claim); ctx.Err() != nil {
+		t.Fatal("the waiter was not woken within 10s")
+	}
+}
+
+func TestMessageOnlyWakes(t *testing.T) {
+	srv := startServer(t)
+	ctx, admin, s := t.Context(), srv.admin(), openStore(t, srv.url(""))
+	s.lock(t, "n")
+	c := s.enqueue(t, "n")
+	entry := strings.Fields(admin.HGet(ctx, waitersKey, c.ID).Val())
+	must(t, admin.Publish(ctx, s.channels+entry[4], c.ID+" "+entry[3]).Err())
+	if c.awaitMessage(t); c.State != driver.Queued {
+		t.Errorf("state %d after a message, while another holds the lock", c.State)
+	}
+}
+
+func TestHandOffHasFullTTL(t *testing.T) {
+	srv := startServer(t)
+	ctx, s := t.Context(), openStore(t, srv.url(""))
+	for _, others := range []int{0, 1, driver.Any} {
+		holder, c := s.lock(t, "n"), s.claim("n")
+		c.Others = others
+		c.queue(t)
+		must(t, holder.Free(ctx))
+		if c.awaitMessage(t); c.State != driver.Granted {
+			must(t, c.Take(ctx))
+		}
+		if left := srv.admin().PTTL(ctx, lockKey).Val(); left < c.TTL/2 || c.Left != 0 {
+			t.Errorf("with %d others: %v of %v at the server, Left %v", others, left, c.TTL, c.Left)
+		}
+		must(t, c.Free(ctx))
+	}
+}
+
+func TestFormat1WaiterIsNotified(t *testing.T) {
+	srv := startServer(t)
+	ctx, admin, s := t.Context(), srv.admin(), openStore(t, srv.url(""))
+	holder := s.lock(t, "n")
+	sub := admin.Subscribe(ctx, s.channels+"OLD")
+	defer sub.Close()
+	_, err := sub.ReceiveTimeout(ctx, 10*time.Second)
+	must(t, err)
+	for i, id := range []string{"FIRST", "SECOND"} {
+		must(t, admin.ZAdd(ctx, queueKey, goredis.Z{Score: float64(i), Member: id}).Err())
+		must(t, admin.HSet(ctx, waitersKey, id, fmt.Sprint(time.Now().Add(time.Hour).UnixMilli(), " 60000 OLD 1 2 web")).Err())
+	}
+	must(t, errors.Join(admin.Expire(ctx, queueKey, time.Hour).Err(), admin.Expire(ctx, waitersKey, time.Hour).Err()))
+	s.enqueue(t, "n")
+	if left := admin.PTTL(ctx, waitersKey).Val(); left < time.Minute {
+		t.Errorf("a new waiter cut the queue's life to %v", left)
+	}
+	must(t, holder.Free(ctx))
+	for _, want := range []string{"0 FIRST", "60000 SECOND"} {
+		m, err := sub.ReceiveTimeout(ctx, 10*time.Second)
+		if must(t, err); m.(*goredis.Message).Payload != want {
+			t.Errorf("%v, want %q", m, want)
+		}
+	}
+	if offer := admin.Get(ctx, lockKey).Val(); offer != "FIRST 0 1 2 web" {
+		t.Errorf("the offer is %q", offer)
+	}
+}
+
+func TestFormat1ReleaseWakes(t *testing.T) {
+	srv := startServer(t)
+	ctx, admin, s := t.Context(), srv.admin(), openStore(t, srv.url(""))
+	s.lock(t, "n")
+	for _, others := range []int{0, driver.Any} {
+		c := s.claim("n")
+		c.Others = others
+		c.queue(t)
+		channel := strings.Fields(admin.HGet(ctx, waitersKey, c.ID).Val())[2] // where format 1 has it
+		if admin.Publish(ctx, s.channels+channel, "0 "+c.ID).Val() == 0 {
+			t.Fatal("nobody listens, so format 1 takes the waiter for dead")
+		}
+		c.awaitMessage(t)
+	}
+}
+
+func TestWriterQueuesWithoutChannels(t *testing.T) {
+	for _, rule := range []string{"resetchannels", "-publish", "-subscribe"} {
+		srv := startServer(t)
+		ctx, admin := t.Context(), srv.admin()
+		must(t, admin.Do(ctx, "acl", "setuser", "u", "on", ">pw", "~*", "&*", "+@all", rule).Err())
+		readers := openLocker(t, "redis://u:pw@"+srv.Addr())
+		reader, err := readers.Acquire(ctx, "n", lock.Shared())
+		must(t, err)
+		writer := expect.InBackground(t, openLocker(t, "redis://u:pw@"+srv.Addr()), "n")
+		within(t, 10*time.Second, "the writer to queue", func() bool { return admin.ZCard(ctx, queueKey).Val() == 1 })
+		for range 2 { // before and after the release
+			if _, err := readers.TryAcquire(ctx, "n", lock.Shared()); !errors.Is(err, lock.ErrHeld) {
+				t.Fatalf("%s: a reader behind a waiting writer: %v", rule, err)
+			}
+			must(t, reader.Release(ctx))
+		}
+		must(t, expect.Next(t, "the writer", writer).Release(ctx))
+	}
+}
+
+func TestBreakFreesMinHold(t *testing.T) {
+	srv := startServer(t)
+	ctx, l := t.Context(), openLocker(t, srv.url("?fencing=counter"))
+	for name, kind := range kinds {
+		h, err := l.Acquire(ctx, name, kind, lock.MinHold(time.Hour))
+		must(t, err)
+		token, _ := h.Token()
+		must(t, h.Release(ctx))
+		all, err := lock.Inspect(ctx, l, name)
+		if must(t, err); len(all) != 1 || all[0].Left < 50*time.Minute || all[0].Token != int64(token) {
+			t.Fatalf("%s: %+v", name, all)
+		}
+		must(t, lock.Break(ctx, l, all[0]))
+		if _, err := l.TryAcquire(ctx, name); err != nil {
+			t.Errorf("%s after Break: %v", name, err)
+		}
+	}
+}
+
+func TestBreakLeavesOtherReaders(t *testing.T) {
+	ctx, l := t.Context(), openLocker(t, startServer(t).url(""))
+	active, err := l.Acquire(ctx, "n", lock.Shared())
+	must(t, err)
+	kept, err := l.Acquire(ctx, "n", lock.Shared(), lock.MinHold(time.Hour))
+	must(t, err)
+	must(t, kept.Release(ctx))
+	all, err := lock.Inspect(ctx, l, "n") // by expiry
+	must(t, err)
+	if err := lock.Break(ctx, l, all[0]); !errors.Is(err, lock.ErrUnsupported) {
+		t.Errorf("Break of an active reader: %v", err)
+	}
+	must(t, lock.Break(ctx, l, all[1]))
+	_, err = l.TryAcquire(ctx, "n")
+	if held, ok := errors.AsType[*lock.HeldError](err); !ok || held.Left > lock.DefaultTTL {
+		t.Errorf("a writer beside the active reader: %v", err)
+	}
+	must(t, active.Confirm(ctx))
+}
+
+func TestScriptsReadOnlyTheHeadOfTheQueue(t *testing.T) {
+	for _, others := range []int{9, driver.Any} {
+		srv := startServer(t)
+		ctx, admin, s := t.Context(), srv.admin(), openStore(t, srv.url(""))
+		first, second, last := s.claim("n"), s.claim("n"), s.claim("n")
+		first.Others, second.Others, last.Others, last.Queue = others, others, others, true
+		must(t, errors.Join(first.Take(ctx), second.Take(ctx)))
+		_, err := admin.Pipelined(ctx, func(p goredis.Pipeliner) error {
+			for i := range 2000 {
+				p.ZAdd(ctx, queueKey, goredis.Z{Score: float64(i), Member: i})
+				p.HSet(ctx, waitersKey, i, fmt.Sprint(time.Now().Add(time.Hour).UnixMilli(), " 60000 ", others, " 1 - owner"))
+			}
+			return p.ConfigResetStat(ctx).Err()
+		})
+		must(t, err)
+		if err := last.Take(ctx); !errors.Is(err, expect.ErrHeld) {
+			t.Errorf("behind 2,000 waiters: %v", err)
+		}
+		must(t, first.Free(ctx))
+		if n, _ := strconv.Atoi(calls(t, admin, "hget")); n > 40 {
+			t.Errorf("with %d others, a request and a release read %d waiters", others, n)
+		}
+	}
+}
+
+// The mark for "only readers" must not hide the limit of a slot holder.
+func TestReadersBesideASlotHolder(t *testing.T) {
+	ctx, l := t.Context(), openLocker(t, startServer(t).url(""))
+	reader, err := l.TryAcquire(ctx, "n", lock.Shared())
+	must(t, err)
+	limited, err := l.TryAcquire(ctx, "n", lock.Slots(2))
+	must(t, err)
+	must(t, reader.Confirm(ctx))
+	if _, err := l.TryAcquire(ctx, "n", lock.Shared()); !errors.Is(err, lock.ErrHeld) {
+		t.Errorf("a third holder beside one of two slots: %v", err)
+	}
+	must(t, limited.Release(ctx))
+	for range 2 {
+		_, err = l.TryAcquire(ctx, "n", lock.Shared())
+		must(t, err)
+	}
+	if _, err := l.TryAcquire(ctx, "n", lock.Slots(3)); !errors.Is(err, lock.ErrHeld) {
+		t.Errorf("one of three slots beside three readers: %v", err)
+	}
+}

@@ -1,0 +1,81 @@
+package redis
+
+// noChannel is the channel of a waiter that has no subscription, and polls.
+const noChannel = "-"
+
+// enqueue ends a script that found the lock held. It uses the script's id, owner, channel,
+// offer, others, held and left. The keys' time to live is never shortened: a format 1 waiter
+// does not ask again until the holder's TTL is over.
+var enqueue = `
+  if channel == '' then
+    local key = KEYS[2]
+    return ` + byReplica + ` or {held, left, 0}
+  end
+  local t = redis.call('TIME')
+  redis.call('ZADD', KEYS[2], 'NX', t[1] .. string.format('%06d', t[2]), id)
+  redis.call('HSET', KEYS[3], id, string.format('%.0f', t[1] * 1000 + math.floor(t[2] / 1000) + ` + queueLife + `)
+    .. ' ' .. offer .. ' ' .. others .. ' 1 ' .. channel .. ' ' .. owner)
+  local life = math.max(redis.call('PTTL', KEYS[2]), ` + queueLife + `)
+  redis.call('PEXPIRE', KEYS[2], life)
+  redis.call('PEXPIRE', KEYS[3], life)
+  return {held, left, redis.call('ZRANK', KEYS[2], id)}
+`
+
+// queueFunctions read and change the queue. They use the script's id, channels and listeners.
+const queueFunctions = `
+local function leave(waiter)
+  if redis.call('ZREM', KEYS[2], waiter) == 1 then
+    redis.call('HDEL', KEYS[3], waiter)
+  end
+end
+
+-- waiterAt returns the waiter with that rank, or nil. An unreadable entry has expired.
+local function waiterAt(rank)
+  local waiter = redis.pcall('ZRANGE', KEYS[2], rank, rank)[1] -- in a migrating hash slot, a queue that became empty is an error
+  if not waiter then
+    return nil
+  end
+  local entry = redis.call('HGET', KEYS[3], waiter) or ''
+  local deadline, offer, others, number, channel, owner = string.match(entry, '^(%d+) (%d+) (%d+) (%d+) (%S+) (.*)$')
+  if not deadline then
+    deadline, offer, channel, owner = string.match(entry, '^(%d+) (%d+) (%S+) (.*)$')
+  end
+  return {id = waiter, deadline = tonumber(deadline or 0), offer = offer, others = others or '0',
+    notified = number == '0', channel = channel, owner = owner, format1 = deadline and not number}
+end
+
+-- notify wakes a waiter, and returns false if it is known to be dead. The 0 matches no request
+-- number, so an older format 2 waiter does not take the message for a grant.
+local function notify(w, delay)
+  if w.channel == '` + noChannel + `' then
+    return true
+  end
+  local heard = redis.pcall('PUBLISH', channels .. w.channel, w.format1 and (delay or '0') .. ' ' .. w.id or w.id .. ' 0')
+  return heard ~= 0 or listeners ~= 'counted'
+end
+
+-- remind tells a format 1 waiter at the head, which does not poll, when the lock expires.
+local function remind(delay)
+  local w = waiterAt(0)
+  if w and w.format1 then
+    notify(w, delay)
+  end
+end
+
+-- pass offers the lock to the first live waiter, or deletes it.
+local function pass()
+  local w = waiterAt(0)
+  local t = w and redis.call('TIME')
+  while w do
+    leave(w.id) -- a server that refuses writes ends the script here, before any message
+    local live = w.deadline >= t[1] * 1000 + math.floor(t[2] / 1000) and w.id ~= id
+    if (live or w.format1) and notify(w) and live then
+      redis.call('SET', KEYS[1], w.id .. ' 0 ' .. w.owner, 'PX', w.offer)
+      remind(w.offer)
+      return
+    end
+    w = waiterAt(0)
+  end
+  redis.call('DEL', KEYS[1])
+end
+`

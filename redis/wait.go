@@ -1,0 +1,58 @@
+package redis
+
+import (
+	"context"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/redisserver"
+)
+
+// pollStep is how much the pause of a waiter without a subscription grows with each request.
+const pollStep = 10 * time.Millisecond
+
+// offerOf returns how long a released lock is reserved for a waiter. A stopped waiter delays
+// the others by that much.
+func offerOf(c *driver.Claim) time.Duration { return min(time.Second, c.TTL) }
+
+// channelFor returns the channel on which the claim is woken, noChannel if it has to poll, or
+// "" if it does not queue.
+func (s *store) channelFor(c *driver.Claim, e *entry) string {
+	if !c.Queue {
+		return ""
+	}
+	if e.look == nil {
+		e.look = make(chan struct{}, 1)
+	}
+	if !s.sub.Listen(c.ID, e.wake) {
+		e.polls++
+		return noChannel
+	}
+	e.polls = 0
+	return s.sub.Name
+}
+
+func (e *entry) wake(string) {
+	select {
+	case e.look <- struct{}{}:
+	default:
+	}
+}
+
+// Wait implements [driver.Waiter]. The first call makes the subscription. Wait never grants:
+// a message only says that another Take is worth it.
+func (s *store) Wait(ctx context.Context, c *driver.Claim) {
+	e := c.Data.(*entry)
+	var poll <-chan time.Time
+	if e.look == nil || e.polls > 0 {
+		if !s.mute && s.sub.Start(ctx) {
+			return // the next Take names the channel
+		}
+		poll = time.After(redisserver.LookOften(c.Left))
+	}
+	select {
+	case <-e.look:
+	case <-poll:
+	case <-ctx.Done():
+	}
+}
