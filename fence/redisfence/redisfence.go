@@ -6,11 +6,14 @@
 // in the key interlock-fence:{TAG}:RESOURCE, without a time to live. TAG is the part of
 // the resource's name that a Redis Cluster hashes, so the token is in the same hash slot
 // as a key with the resource's name. In a Cluster, all keys of a script must be in that
-// slot.
+// slot. A Ring is refused.
 //
 // If Redis loses data, in a restart or a failover, it may lose the token together with the
 // data that it guards. But a Redis that evicts keys (a maxmemory-policy of allkeys-…) may
 // lose only the token, and then accepts a stale write.
+//
+// Format 1 kept the token in the key RESOURCE itself. See [Adopt] for how such a record is
+// respected.
 package redisfence
 
 import (
@@ -41,16 +44,23 @@ type Script struct {
 func New(source string) *Script {
 	whole := `
 local fence, token = table.remove(KEYS, 1), table.remove(ARGV, 1)
-local highest = redis.call('GET', fence) or '0'
--- As text: Lua's numbers have gaps from 2^53 on.
-if #highest > #token or #highest == #token and highest > token then
-  return redis.error_reply('INTERLOCK_STALE ' .. highest)
+local finish
+do
+  local function above(a, b) -- as text: Lua's numbers have gaps from 2^53 on
+    return #a > #b or #a == #b and a > b
+  end
+  local highest = redis.call('GET', fence) or '0'
+` + readFormat1 + `
+  if above(highest, token) then
+    return redis.error_reply('INTERLOCK_STALE ' .. highest)
+  end
+  redis.call('SET', fence, token)
+` + writeFormat1 + `
 end
-redis.call('SET', fence, token)
 local function body()
 ` + source + `
 end
-return body()
+return finish(body())
 `
 	return &Script{goredis.NewScript(whole), redisserver.NewScript(whole)}
 }
@@ -81,20 +91,21 @@ func keyOf(resource string) string {
 
 // Run raises the resource's token and runs the script. The Cmd has the script's answer. If
 // Redis has seen a greater token, Run does nothing, and the Cmd's error is a
-// [*fence.StaleError]. The client must not be a pipeline (lock.ErrInvalid). If the script
+// [*fence.StaleError]. The client must not be a pipeline or a Ring (lock.ErrInvalid). If the script
 // fails halfway, Redis keeps what it has written until then.
 //
 // Unless the client's MaxRetries is -1, as a ClusterClient's is by default, Run sends a
 // script again when no answer comes, though Redis may have run it. So set MaxRetries to -1 if
-// running the script twice does harm, or if a StaleError must mean that it never ran. If no
+// running the script twice does harm, or if a StaleError must mean that it never ran, and pass a
+// ClusterClient itself: behind a wrapper it resends regardless. If no
 // answer comes at all, the error is [fence.ErrUnconfirmed].
 func (s *Script) Run(ctx context.Context, client goredis.Scripter, resource string, token lock.Token, keys []string, args ...any) *goredis.Cmd {
 	err := fence.Presentable(resource, token)
 	if err == nil && slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
 		err = fmt.Errorf("fence %q: %w: the keys that begin with %s are for tokens", resource, lock.ErrInvalid, prefix)
 	}
-	if _, later := client.(goredis.Pipeliner); err == nil && later {
-		err = fmt.Errorf("fence %q: %w: the client is a pipeline, which would report a stale token only after its other commands have run", resource, lock.ErrInvalid)
+	if err == nil {
+		err = checkClient(client, resource)
 	}
 	if err == nil {
 		err = ctx.Err()
@@ -106,7 +117,7 @@ func (s *Script) Run(ctx context.Context, client goredis.Scripter, resource stri
 	}
 	lasting, cancel := fencing.Outlast(ctx)
 	defer cancel()
-	cmd := s.send(lasting, client, append([]string{keyOf(resource)}, keys...), append([]any{token.String()}, args...))
+	cmd := s.send(lasting, client, append([]string{keyOf(resource)}, keys...), append([]any{token.String(), s == raise}, args...))
 	if reply, ok := errors.AsType[goredis.Error](cmd.Err()); ok {
 		if _, highest, stale := strings.Cut(reply.Error(), "INTERLOCK_STALE "); stale {
 			n, _ := strconv.ParseInt(highest, 10, 64)
@@ -116,6 +127,19 @@ func (s *Script) Run(ctx context.Context, client goredis.Scripter, resource stri
 		cmd.SetErr(fencing.Unconfirmed(resource, cmd.Err()))
 	}
 	return cmd
+}
+
+func checkClient(client goredis.Scripter, resource string) error {
+	if client == nil {
+		return fmt.Errorf("fence %q: %w: a nil client", resource, lock.ErrInvalid)
+	}
+	if _, ok := client.(goredis.Pipeliner); ok {
+		return fmt.Errorf("fence %q: %w: the client is a pipeline, which would report a stale token only after its other commands have run", resource, lock.ErrInvalid)
+	}
+	if _, ok := redisserver.Unwrap(client).(*goredis.Ring); ok {
+		return fmt.Errorf("fence %q: %w: a Ring may keep the token and the data on different servers: use a Client or a ClusterClient", resource, lock.ErrInvalid)
+	}
+	return nil
 }
 
 func (s *Script) send(ctx context.Context, client goredis.Scripter, keys []string, args []any) *goredis.Cmd {
