@@ -31,8 +31,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
+	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/fencing"
@@ -61,7 +60,7 @@ func (e *StaleError) Error() string {
 	}
 	text := fmt.Sprintf("%v: token %d for %q, the storage has seen %s: a later holder was here, so take the lock again", ErrStale, e.Presented, e.Resource, seen)
 	if e.Highest/2 > e.Presented { // too far apart for two holders of one store
-		text += " (if that does not help, the locks were in another store before: add token_base to the new one's URL, see docs/migrating.md)"
+		text += " (if that does not help, the lock store was replaced or restored: set token_base in its URL to the highest token of all resources, not only this one; see docs/fencing.md)"
 	}
 	return text
 }
@@ -87,74 +86,48 @@ func Presentable(resource string, token lock.Token) error {
 
 // SQL keeps tokens in a table, through database/sql, in one dialect of SQL. Its methods may
 // be called concurrently.
-type SQL struct {
-	name  string
-	table string
-	s     fencing.Statements
-}
-
-const defaultTable = "interlock_fence"
+type SQL struct{ table fencing.Table }
 
 // The dialects, with the table interlock_fence.
 var (
-	Postgres = SQL{"Postgres", defaultTable, fencing.Postgres.For(defaultTable)}
-	MySQL    = SQL{"MySQL", defaultTable, fencing.MySQL.For(defaultTable)} // and MariaDB
-	SQLite   = SQL{"SQLite", defaultTable, fencing.SQLite.For(defaultTable)}
+	Postgres = SQL{fencing.Table{Dialect: &fencing.Postgres, Name: fencing.DefaultTable}}
+	MySQL    = SQL{fencing.Table{Dialect: &fencing.MySQL, Name: fencing.DefaultTable}} // and MariaDB
+	SQLite   = SQL{fencing.Table{Dialect: &fencing.SQLite, Name: fencing.DefaultTable}}
 )
-
-var tableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?$`)
 
 // Table returns a copy of d that uses another table. The name consists of ASCII letters,
 // digits and underscores, with an optional schema as in app.fence. Table panics for any
 // other name.
-func (d SQL) Table(name string) SQL {
-	if !tableName.MatchString(name) {
-		panic(fmt.Sprintf("fence: %q is no name for a table (letters, digits and underscores, as in app.fence)", name))
-	}
-	all := map[string]fencing.Statements{"Postgres": fencing.Postgres, "MySQL": fencing.MySQL, "SQLite": fencing.SQLite}
-	return SQL{d.name, name, all[d.name].For(name)}
-}
+//
+// On Postgres, a name without a schema also covers the tables of that name that other roles
+// have created in their schemas. If the caller may not use one of them, every method returns
+// [lock.ErrRefused]. A name with a schema means only that table.
+func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
+
+// IdleTimeout returns a copy of d with another limit on the pause between two statements of
+// a fenced transaction. After it the database rolls back and closes the connection, so that
+// a stopped holder does not block the next one. The limit is rounded up to seconds, and never
+// lengthens the database's own. With 0 or less none is set.
+//
+// The default is the TTL of the lock that ctx comes from, or [lock.DefaultTTL]. On MySQL only
+// Write and Raise set the limit. SQLite has none.
+func (d SQL) IdleTimeout(limit time.Duration) SQL { return SQL{d.table.WithIdleTimeout(limit)} }
 
 // Schema returns the statement that creates the table if it does not exist.
-func (d SQL) Schema() string { return d.s.Schema }
+func (d SQL) Schema() string { return d.table.Dialect.For(d.table.Name).Schema }
 
 // Migrate creates the table if it does not exist. All instances of a program may call it
 // when they start, even at the same time. Only the first needs permission to create tables.
 func (d SQL) Migrate(ctx context.Context, db *sql.DB) error {
 	conn, err := db.Conn(ctx)
-	if err != nil {
-		return fmt.Errorf("fence: make the table %s: %w", d.table, err)
-	}
-	defer conn.Close() //nolint:errcheck // it goes back to the pool
-	err = d.patient(ctx, conn)
 	if err == nil {
-		err = d.s.Migrate(func(statement string) error {
-			_, err := conn.ExecContext(ctx, statement)
-			return err
-		})
+		defer conn.Close() //nolint:errcheck // it goes back to the pool
+		err = d.table.Migrate(ctx, sqlConn{conn})
 	}
 	if err != nil {
-		return fmt.Errorf("fence: make the table %s: %w", d.table, err)
+		return fmt.Errorf("fence: make the table %s: %w", d.table.Name, err)
 	}
 	return nil
-}
-
-// patient makes a connection to SQLite wait up to 5 s while another writes, unless it
-// already has a busy_timeout. Without one it would fail at once.
-func (d SQL) patient(ctx context.Context, conn interface {
-	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-},
-) error {
-	if d.name != SQLite.name {
-		return nil
-	}
-	var ms int64
-	if err := conn.QueryRowContext(ctx, "PRAGMA busy_timeout").Scan(&ms); err != nil || ms > 0 {
-		return err
-	}
-	_, err := conn.ExecContext(ctx, "PRAGMA busy_timeout = 5000")
-	return err
 }
 
 // Check raises the resource's token to the given one, and locks it until tx ends. Call it
@@ -168,49 +141,33 @@ func (d SQL) patient(ctx context.Context, conn interface {
 // After an error of the database, roll tx back and do nothing else in it. After a deadlock
 // MySQL has already done that, and would commit each further statement without the token.
 //
+// On Postgres, Check turns synchronous_commit on for tx if it is off, and limits how long tx
+// may be idle: see [SQL.IdleTimeout].
+//
 // SQLite has one writer at a time. Check makes its connection wait up to 5 s for other
 // writers, unless it already has a busy_timeout. That does not help a transaction that read
 // before Check: it fails with SQLITE_BUSY if another has written since. Nor does it help
 // BEGIN IMMEDIATE, which waits before Check is called: if you set _txlock=immediate in the
 // database's URL, set busy_timeout there too.
 func (d SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token lock.Token) error {
+	return d.CheckTx(ctx, tx, resource, token)
+}
+
+// CheckTx is [SQL.Check] for a wrapped transaction. Inside a GORM transaction:
+//
+//	err := fence.Postgres.CheckTx(ctx, tx.Statement.ConnPool.(fence.Tx), "sku:42", token)
+func (d SQL) CheckTx(ctx context.Context, tx Tx, resource string, token lock.Token) error {
 	if err := Presentable(resource, token); err != nil {
 		return err
 	}
-	if tx == nil {
+	if tx == nil || tx == (*sql.Tx)(nil) {
 		return fmt.Errorf("fence %q: %w: a nil transaction", resource, lock.ErrInvalid)
 	}
-	if err := d.patient(ctx, tx); err != nil {
-		return d.failed(resource, err)
-	}
-	if d.s.Returns {
-		var now lock.Token
-		err := tx.QueryRowContext(ctx, d.s.Raise, []byte(resource), int64(token)).Scan(&now)
-		if err == nil {
-			return nil
-		}
-		if !errors.Is(err, sql.ErrNoRows) {
-			return d.failed(resource, err)
-		}
-	} else if _, err := tx.ExecContext(ctx, d.s.Raise, []byte(resource), int64(token)); err != nil {
-		return d.failed(resource, err)
-	}
-	var highest lock.Token
-	if err := tx.QueryRowContext(ctx, d.s.Highest, []byte(resource)).Scan(&highest); err != nil {
-		return d.failed(resource, err)
-	}
-	if highest != token {
+	highest, err := d.table.Raise(ctx, sqlConn{tx}, resource, token)
+	if highest > token {
 		return &StaleError{resource, token, highest}
 	}
-	return nil
-}
-
-func (d SQL) failed(resource string, err error) error {
-	text := strings.ToLower(err.Error())
-	if strings.Contains(text, strings.ToLower(d.table)) && (strings.Contains(text, "exist") || strings.Contains(text, "no such table")) {
-		return fmt.Errorf("fence %q: %w: make the table with Migrate, or with the statement that Schema returns", resource, err)
-	}
-	return fmt.Errorf("fence %q: %w", resource, err)
+	return err
 }
 
 // Write calls write with a transaction that begins with Check, and commits it if write
@@ -218,6 +175,9 @@ func (d SQL) failed(resource string, err error) error {
 // does not stop a COMMIT that was sent: Write waits up to 5 s longer for the answer, and
 // returns [ErrUnconfirmed] if none comes. (Drivers such as pgx commit with the ctx of
 // BeginTx, and give up when it ends, while the database commits.)
+//
+// The database ends the transaction if write sends no statement for as long as the lock's
+// TTL: see [SQL.IdleTimeout].
 func (d SQL) Write(ctx context.Context, db *sql.DB, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
 	if err := Presentable(resource, token); err != nil {
 		return err
@@ -226,9 +186,10 @@ func (d SQL) Write(ctx context.Context, db *sql.DB, resource string, token lock.
 	if err != nil {
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
-	defer func() { go conn.Close() }()           //nolint:errcheck // it goes back to the pool, after a COMMIT that is under way
-	if err := d.patient(ctx, conn); err != nil { // the start of a transaction may wait too
-		return d.failed(resource, err)
+	reset, err := d.configure(ctx, sqlConn{conn})
+	defer release(ctx, conn, reset)
+	if err != nil {
+		return fmt.Errorf("fence %q: %w", resource, err)
 	}
 	lasting, cancel := fencing.Outlast(ctx)
 	defer cancel()

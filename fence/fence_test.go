@@ -50,3 +50,10 @@ func TestTable(t *testing.T) {
 		}()
 	}
 }
+
+// After a restore, the token of one resource is too low a base for the others.
+func TestStaleErrorAfterRestore(t *testing.T) {
+	if err := (&fence.StaleError{Resource: "r", Presented: 5, Highest: 6000}); !strings.Contains(err.Error(), "highest token of all resources") {
+		t.Error(err)
+	}
+}

@@ -2,10 +2,12 @@
 // out your operations in one transaction.
 //
 // Each resource has a key whose value is its token, in 19 digits. The tokens may come from
-// locks in any store.
+// locks in any store. The user needs readwrite on the prefix interlock-fence/, or on the one
+// given to [Prefix].
 package etcdfence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +22,15 @@ import (
 	"github.com/interlock-go/lock/internal/fencing"
 )
 
-// prefix is the prefix of the keys with the tokens.
-const prefix = "interlock-fence/"
+const defaultPrefix = "interlock-fence/"
+
+// Fence has this package's functions as methods, for another key prefix. The zero value uses
+// interlock-fence/.
+type Fence struct{ prefix string }
+
+// Prefix returns a Fence whose keys are prefix followed by the resource. All writers of a
+// resource must use the same prefix: tokens under another one do not count.
+func Prefix(prefix string) Fence { return Fence{prefix} }
 
 func text(t lock.Token) string { return fmt.Sprintf("%019d", int64(t)) }
 
@@ -30,24 +39,31 @@ func text(t lock.Token) string { return fmt.Sprintf("%019d", int64(t)) }
 // [*fence.StaleError]. Read the data that ops depend on only after the token was raised,
 // by Raise or by a Txn that reads. If no answer comes, the error is [fence.ErrUnconfirmed].
 func Txn(ctx context.Context, client *clientv3.Client, resource string, token lock.Token, ops ...clientv3.Op) ([]*clientv3.OpResponse, error) {
+	return Fence{}.Txn(ctx, client, resource, token, ops...)
+}
+
+// Txn is [Txn] with f's prefix.
+func (f Fence) Txn(ctx context.Context, client *clientv3.Client, resource string, token lock.Token, ops ...clientv3.Op) ([]*clientv3.OpResponse, error) {
 	if err := fence.Presentable(resource, token); err != nil {
 		return nil, err
 	}
-	key := prefix + resource
-	then := append([]clientv3.Op{clientv3.OpPut(key, text(token))}, ops...)
-	// A comparison of values is false if the key does not exist. So the else branch handles
-	// a resource without a token.
-	absent := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)}
+	if client == nil {
+		return nil, fmt.Errorf("fence %q: %w: a nil client", resource, lock.ErrInvalid)
+	}
+	key := cmp.Or(f.prefix, defaultPrefix) + resource
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("fence %q: %w", resource, err)
 	}
 	lasting, cancel := fencing.Outlast(ctx)
 	defer cancel()
 	res, err := client.Txn(lasting).
-		If(clientv3.Compare(clientv3.Value(key), "<", text(token)+"~")). // or equal
-		Then(then...).
-		Else(clientv3.OpTxn(absent, then, []clientv3.Op{clientv3.OpGet(key)})).
+		If(clientv3.Compare(clientv3.Value(key), ">", text(token))). // false if the key does not exist
+		Then(clientv3.OpGet(key)).
+		Else(append([]clientv3.Op{clientv3.OpPut(key, text(token))}, ops...)...).
 		Commit()
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil, fmt.Errorf("fence %q: %w: besides its own keys, the transaction needs readwrite on %q (see etcdfence.Prefix)", resource, err, key)
+	}
 	// The servers may report that their space has run out after they have written.
 	if refusal, ok := errors.AsType[rpctypes.EtcdError](err); ok && refusal.Code() != codes.Unavailable && !errors.Is(err, rpctypes.ErrNoSpace) {
 		return nil, fmt.Errorf("fence %q: %w", resource, err)
@@ -55,17 +71,9 @@ func Txn(ctx context.Context, client *clientv3.Client, resource string, token lo
 		return nil, fencing.Unconfirmed(resource, err)
 	}
 	answers := res.Responses
-	if !res.Succeeded {
-		inner := answers[0].GetResponseTxn()
-		if !inner.Succeeded {
-			e := &fence.StaleError{Resource: resource, Presented: token}
-			if kvs := inner.Responses[0].GetResponseRange().Kvs; len(kvs) > 0 {
-				n, _ := strconv.ParseInt(string(kvs[0].Value), 10, 64)
-				e.Highest = lock.Token(n)
-			}
-			return nil, e
-		}
-		answers = inner.Responses
+	if res.Succeeded {
+		highest, _ := strconv.ParseInt(string(answers[0].GetResponseRange().Kvs[0].Value), 10, 64) // 0 if it is no token
+		return nil, &fence.StaleError{Resource: resource, Presented: token, Highest: lock.Token(highest)}
 	}
 	var all []*clientv3.OpResponse
 	for _, a := range answers[1:] {
@@ -91,6 +99,11 @@ func Txn(ctx context.Context, client *clientv3.Client, resource string, token lo
 
 // Raise only raises the token. Call it once after Acquire, before anything is read.
 func Raise(ctx context.Context, client *clientv3.Client, resource string, token lock.Token) error {
-	_, err := Txn(ctx, client, resource, token)
+	return Fence{}.Raise(ctx, client, resource, token)
+}
+
+// Raise is [Raise] with f's prefix.
+func (f Fence) Raise(ctx context.Context, client *clientv3.Client, resource string, token lock.Token) error {
+	_, err := f.Txn(ctx, client, resource, token)
 	return err
 }

@@ -116,3 +116,26 @@ func TestNoSpaceIsUnconfirmed(t *testing.T) {
 		}
 	}
 }
+
+// A user with rights on the lock prefix only can keep the tokens there.
+func TestPrefix(t *testing.T) {
+	e := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true})
+	root, ctx := connect(t, clientv3.Config{Endpoints: e.Addrs()}), t.Context()
+	ok := func(_ any, err error) { must(t, err) }
+	ok(root.UserAdd(ctx, "root", "secret"))
+	ok(root.UserGrantRole(ctx, "root", "root"))
+	ok(root.UserAdd(ctx, "app", "secret"))
+	ok(root.RoleAdd(ctx, "app"))
+	ok(root.RoleGrantPermission(ctx, "app", "interlock/", "interlock0", clientv3.PermissionType(clientv3.PermReadWrite)))
+	ok(root.UserGrantRole(ctx, "app", "app"))
+	ok(root.AuthEnable(ctx))
+	app := connect(t, clientv3.Config{Endpoints: e.Addrs(), Username: "app", Password: "secret"})
+	if err := Raise(ctx, app, "r", 6); err == nil || !strings.Contains(err.Error(), "interlock-fence/r") {
+		t.Errorf("without rights: %v, want an error that names the key", err)
+	}
+	f := Prefix("interlock/fence/")
+	must(t, f.Raise(ctx, app, "r", 6))
+	if err := f.Raise(ctx, app, "r", 5); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("5 after 6: %v", err)
+	}
+}

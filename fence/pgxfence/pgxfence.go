@@ -3,9 +3,10 @@
 package pgxfence
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -14,28 +15,42 @@ import (
 	"github.com/interlock-go/lock/internal/fencing"
 )
 
-var statements = fencing.Postgres.For("interlock_fence")
+// Fence has this package's functions as methods, with other settings. The zero value has
+// the defaults.
+type Fence struct{ settings fencing.Table }
+
+// Table returns a Fence that uses another table: see [fence.SQL.Table].
+func Table(name string) Fence { return Fence{fencing.Table{}.WithName(name)} }
+
+// IdleTimeout is [fence.SQL.IdleTimeout] for pgx.
+func (f Fence) IdleTimeout(limit time.Duration) Fence {
+	return Fence{f.settings.WithIdleTimeout(limit)}
+}
+
+func (f Fence) table() fencing.Table {
+	t := f.settings
+	t.Dialect, t.Name = &fencing.Postgres, cmp.Or(t.Name, fencing.DefaultTable)
+	return t
+}
 
 // Check is [fence.SQL.Check] for a pgx transaction. Call it as the first statement.
 func Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) error {
+	return Fence{}.Check(ctx, tx, resource, token)
+}
+
+// Check is [Check] with f's settings.
+func (f Fence) Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) error {
 	if err := fence.Presentable(resource, token); err != nil {
 		return err
 	}
 	if tx == nil {
 		return fmt.Errorf("fence %q: %w: a nil transaction", resource, lock.ErrInvalid)
 	}
-	var now int64
-	err := tx.QueryRow(ctx, statements.Raise, []byte(resource), int64(token)).Scan(&now)
-	switch {
-	case err == nil:
-		return nil
-	case !errors.Is(err, pgx.ErrNoRows):
-		return fmt.Errorf("fence %q: %w", resource, err)
+	highest, err := f.table().Raise(ctx, txConn{tx}, resource, token)
+	if highest > token {
+		return &fence.StaleError{Resource: resource, Presented: token, Highest: highest}
 	}
-	if err := tx.QueryRow(ctx, statements.Highest, []byte(resource)).Scan(&now); err != nil {
-		return fmt.Errorf("fence %q: %w", resource, err)
-	}
-	return &fence.StaleError{Resource: resource, Presented: token, Highest: lock.Token(now)}
+	return err
 }
 
 // Beginner is a pool or a connection.
@@ -45,6 +60,11 @@ type Beginner interface {
 
 // Write is [fence.SQL.Write] for pgx.
 func Write(ctx context.Context, db Beginner, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
+	return Fence{}.Write(ctx, db, resource, token, write)
+}
+
+// Write is [Write] with f's settings.
+func (f Fence) Write(ctx context.Context, db Beginner, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
 	if err := fence.Presentable(resource, token); err != nil {
 		return err
 	}
@@ -55,7 +75,7 @@ func Write(ctx context.Context, db Beginner, resource string, token lock.Token, 
 	lasting, cancel := fencing.Outlast(ctx)
 	defer cancel()
 	defer tx.Rollback(lasting) //nolint:errcheck // no error after Commit
-	if err := Check(ctx, tx, resource, token); err != nil {
+	if err := f.Check(ctx, tx, resource, token); err != nil {
 		return err
 	}
 	if err := write(tx); err != nil {
@@ -69,20 +89,45 @@ func Write(ctx context.Context, db Beginner, resource string, token lock.Token, 
 
 // Raise is [fence.SQL.Raise] for pgx.
 func Raise(ctx context.Context, db Beginner, resource string, token lock.Token) error {
-	return Write(ctx, db, resource, token, func(pgx.Tx) error { return nil })
+	return Fence{}.Raise(ctx, db, resource, token)
+}
+
+// Raise is [Raise] with f's settings.
+func (f Fence) Raise(ctx context.Context, db Beginner, resource string, token lock.Token) error {
+	return f.Write(ctx, db, resource, token, func(pgx.Tx) error { return nil })
 }
 
 // Migrate is [fence.SQL.Migrate] for pgx: it creates the table interlock_fence if it does
 // not exist.
-func Migrate(ctx context.Context, db Beginner) error {
-	err := statements.Migrate(func(statement string) error {
-		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-			_, err := tx.Exec(ctx, statement)
-			return err
-		})
-	})
-	if err != nil {
-		return fmt.Errorf("fence: make the table interlock_fence: %w", err)
+func Migrate(ctx context.Context, db Beginner) error { return Fence{}.Migrate(ctx, db) }
+
+// Migrate is [Migrate] for f's table.
+func (f Fence) Migrate(ctx context.Context, db Beginner) error {
+	if err := f.table().Migrate(ctx, autocommitConn{db}); err != nil {
+		return fmt.Errorf("fence: make the table %s: %w", f.table().Name, err)
 	}
 	return nil
+}
+
+// txConn implements [fencing.Conn] within one transaction.
+type txConn struct{ tx pgx.Tx }
+
+func (c txConn) Exec(ctx context.Context, statement string, args ...any) error {
+	_, err := c.tx.Exec(ctx, statement, args...)
+	return err
+}
+
+func (c txConn) Scan(ctx context.Context, dest any, query string, args ...any) error {
+	return c.tx.QueryRow(ctx, query, args...).Scan(dest) // pgx.ErrNoRows wraps sql.ErrNoRows
+}
+
+// autocommitConn implements [fencing.Conn] with a transaction for each statement.
+type autocommitConn struct{ db Beginner }
+
+func (c autocommitConn) Exec(ctx context.Context, statement string, args ...any) error {
+	return pgx.BeginFunc(ctx, c.db, func(tx pgx.Tx) error { return txConn{tx}.Exec(ctx, statement, args...) })
+}
+
+func (c autocommitConn) Scan(ctx context.Context, dest any, query string, args ...any) error {
+	return pgx.BeginFunc(ctx, c.db, func(tx pgx.Tx) error { return txConn{tx}.Scan(ctx, dest, query, args...) })
 }

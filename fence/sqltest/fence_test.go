@@ -64,6 +64,7 @@ var databases = []struct {
 // tests are run on every database.
 var tests = map[string]func(t *testing.T, d *database){
 	"tokens are compared":    tokensAreCompared,
+	"wrapped transaction":    wrappedTransaction,
 	"rollback":               rollback,
 	"missing table":          missingTable,
 	"migrate at once":        migrateAtOnce,

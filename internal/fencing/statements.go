@@ -25,20 +25,6 @@ func (s Statements) For(table string) Statements {
 	return s
 }
 
-// Migrate makes the table unless it can be used already, since the user may lack the
-// right to make one. exec runs a statement in a transaction of its own. If several
-// callers make the table at once, all but one fail, and then find that it is there.
-func (s Statements) Migrate(exec func(statement string) error) error {
-	if exec(s.Usable) == nil {
-		return nil
-	}
-	err := exec(s.Schema)
-	if err != nil && exec(s.Usable) == nil {
-		return nil
-	}
-	return err
-}
-
 // Resources are stored as bytes, because a collation could treat two names as equal.
 var (
 	// Postgres locks the row even if the condition is false.

@@ -1,0 +1,90 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"strconv"
+	"time"
+
+	"github.com/interlock-go/lock/internal/fencing"
+)
+
+// Tx is a [*sql.Tx], or a wrapper of one. Commit and Rollback are never called: they keep
+// out a [*sql.DB], which would not hold the token's row lock.
+type Tx interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	Commit() error
+	Rollback() error
+}
+
+// sqlConn implements [fencing.Conn] for a transaction or a connection.
+type sqlConn struct {
+	conn interface {
+		ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+		QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	}
+}
+
+func (c sqlConn) Exec(ctx context.Context, statement string, args ...any) error {
+	_, err := c.conn.ExecContext(ctx, statement, args...)
+	return err
+}
+
+// Scan avoids QueryRowContext, through which a wrapper cannot report its own errors.
+func (c sqlConn) Scan(ctx context.Context, dest any, query string, args ...any) error {
+	rows, err := c.conn.QueryContext(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close() //nolint:errcheck // checked below unless there is an earlier error
+	if !rows.Next() {
+		return cmp.Or(rows.Err(), sql.ErrNoRows)
+	}
+	return cmp.Or(rows.Scan(dest), rows.Close())
+}
+
+// configure applies the settings that belong to a connection and not to a transaction. It
+// returns the statement that undoes them, if one is needed.
+func (d SQL) configure(ctx context.Context, conn sqlConn) (reset string, err error) {
+	switch d.table.Dialect {
+	case &fencing.SQLite: // the start of a transaction may wait too
+		return "", fencing.SetBusyTimeout(ctx, conn)
+	case &fencing.MySQL:
+		const set = "SET SESSION wait_timeout = "
+		limit := d.table.IdleSeconds(ctx)
+		if limit == 0 {
+			return "", nil
+		}
+		var current int64
+		if err := conn.Scan(ctx, &current, "SELECT @@SESSION.wait_timeout"); err != nil || current <= limit {
+			return "", err
+		}
+		return set + strconv.FormatInt(current, 10), conn.Exec(ctx, set+strconv.FormatInt(limit, 10))
+	}
+	return "", nil
+}
+
+// release returns conn to its pool after the statement reset, or discards it if that fails.
+// It waits for that only within ctx: a COMMIT may still occupy the connection.
+func release(ctx context.Context, conn *sql.Conn, reset string) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer conn.Close() //nolint:errcheck // it goes back to the pool
+		if reset == "" {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+		defer cancel()
+		if _, err := conn.ExecContext(ctx, reset); err != nil {
+			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+		}
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,170 @@
+package sqltest
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/fence/pgxfence"
+	"github.com/interlock-go/lock/internal/testserver"
+	"github.com/interlock-go/lock/memory"
+)
+
+// writer fences the resource r, through either package.
+type writer struct {
+	migrate func() error
+	write   func(ctx context.Context, token lock.Token, inside func()) error
+}
+
+func (w writer) raise(t *testing.T, token lock.Token) error {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	return w.write(ctx, token, func() {})
+}
+
+func (w writer) refuses(t *testing.T, token lock.Token) {
+	t.Helper()
+	if err := w.raise(t, token); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("token %d: %v, want ErrStale", token, err)
+	}
+}
+
+func connect(t *testing.T, driver, dsn string) *sql.DB {
+	db, err := sql.Open(driver, dsn)
+	must(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func exec(t *testing.T, db *sql.DB, statement string) {
+	t.Helper()
+	_, err := db.ExecContext(t.Context(), statement)
+	must(t, err)
+}
+
+func sqlWriter(t *testing.T, d fence.SQL, db *sql.DB) writer {
+	return writer{
+		func() error { return d.Migrate(t.Context(), db) },
+		func(ctx context.Context, token lock.Token, inside func()) error {
+			return d.Write(ctx, db, "r", token, func(*sql.Tx) error { inside(); return nil })
+		},
+	}
+}
+
+// onPostgres runs a test with both packages, each on a new server.
+func onPostgres(t *testing.T, settings []string, test func(t *testing.T, p *testserver.Postgres, open func(url string) writer)) {
+	for _, client := range []string{"sql", "pgx"} {
+		t.Run(client, func(t *testing.T) {
+			t.Parallel()
+			test(t, testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true, Settings: settings}), func(url string) writer {
+				if client == "sql" {
+					return sqlWriter(t, fence.Postgres, connect(t, "pgx", url))
+				}
+				pool, err := pgxpool.New(t.Context(), url)
+				must(t, err)
+				t.Cleanup(pool.Close)
+				return writer{
+					func() error { return pgxfence.Migrate(t.Context(), pool) },
+					func(ctx context.Context, token lock.Token, inside func()) error {
+						return pgxfence.Write(ctx, pool, "r", token, func(pgx.Tx) error { inside(); return nil })
+					},
+				}
+			})
+		})
+	}
+}
+
+func TestRolesWithOwnSchemas(t *testing.T) {
+	onPostgres(t, nil, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
+		admin := connect(t, "pgx", p.URL())
+		exec(t, admin, "CREATE ROLE api LOGIN; CREATE ROLE worker LOGIN; CREATE SCHEMA AUTHORIZATION api; CREATE SCHEMA AUTHORIZATION worker")
+		as := func(role string) string { return "postgres://" + role + "@" + p.Addr() + "/postgres" }
+		followAdvice := func(err error) {
+			t.Helper()
+			if !errors.Is(err, lock.ErrRefused) {
+				t.Fatalf("without rights on the other role's table: %v, want ErrRefused", err)
+			}
+			_, grants, _ := strings.Cut(err.Error(), ": run ")
+			grants, _, _ = strings.Cut(grants, "; or")
+			exec(t, admin, grants)
+		}
+		api, worker := open(as("api")), open(as("worker"))
+		must(t, api.migrate())
+		followAdvice(worker.migrate())
+		must(t, worker.migrate())
+		must(t, api.raise(t, 6))
+		worker.refuses(t, 5)
+
+		// An earlier release creates a second table, and uses only that.
+		old := connect(t, "pgx", as("worker"))
+		exec(t, old, fence.Postgres.Schema()+"; INSERT INTO interlock_fence VALUES ('r', 8)")
+		must(t, sqlWriter(t, fence.Postgres.Table("api.interlock_fence"), connect(t, "pgx", as("api"))).raise(t, 7))
+		followAdvice(api.raise(t, 7))
+		api.refuses(t, 7)
+		must(t, api.raise(t, 9))
+		sqlWriter(t, fence.Postgres.Table("worker.interlock_fence"), old).refuses(t, 8)
+	})
+}
+
+func TestSchemaPerTenant(t *testing.T) {
+	onPostgres(t, nil, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
+		exec(t, connect(t, "pgx", p.URL()), `CREATE SCHEMA a; CREATE SCHEMA "b-1"`)
+		for i, schema := range []string{"a", "public", "b-1"} {
+			tenant := open("postgres://postgres@" + p.Addr() + "/postgres?search_path=" + schema)
+			must(t, tenant.migrate())
+			must(t, tenant.raise(t, lock.Token(9-i)))
+			tenant.refuses(t, lock.Token(8-i))
+		}
+	})
+}
+
+func TestTokenSurvivesCrashWithAsynchronousCommit(t *testing.T) {
+	onPostgres(t, []string{"synchronous_commit=off", "wal_writer_delay=10s"}, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
+		w := open(p.URL())
+		must(t, w.migrate())
+		must(t, w.raise(t, 5))
+		exec(t, connect(t, "pgx", p.URL()), "CHECKPOINT")
+		must(t, w.raise(t, 6))
+		must(t, p.Kill())
+		must(t, p.Restart())
+		open(p.URL()).refuses(t, 5)
+	})
+}
+
+func TestStoppedWriterDoesNotBlockTheNext(t *testing.T) {
+	test := func(t *testing.T, w writer, token lock.Token) {
+		must(t, w.migrate())
+		locker, err := lock.New(memory.NewStore())
+		must(t, err)
+		defer locker.Close()
+		h, err := locker.Acquire(t.Context(), "r", lock.TTL(3*time.Second))
+		must(t, err)
+		if w.write(h.Context(), token, func() { must(t, w.raise(t, token+1)) }) == nil {
+			t.Error("the stopped writer committed after the next holder")
+		}
+		w.refuses(t, token)
+	}
+	onPostgres(t, nil, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
+		test(t, open(p.URL()), 5)
+		pooler, _, _ := strings.Cut(testserver.NeedPgBouncer(t, p, "transaction").URL(), "?")
+		test(t, open(pooler+"?default_query_exec_mode=exec"), 7)
+	})
+	t.Run("MariaDB", func(t *testing.T) {
+		t.Parallel()
+		db := connect(t, "mysql", testserver.NeedMariaDB(t).DSN())
+		test(t, sqlWriter(t, fence.MySQL, db), 5)
+		var restored bool
+		must(t, db.QueryRowContext(t.Context(), "SELECT @@SESSION.wait_timeout = @@GLOBAL.wait_timeout").Scan(&restored))
+		if !restored {
+			t.Error("a connection went back to the pool with the fence's wait_timeout")
+		}
+	})
+}

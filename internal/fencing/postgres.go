@@ -1,0 +1,79 @@
+package fencing
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/interlock-go/lock"
+)
+
+// postgresPrepare changes two settings and finds the tables, in one round trip. The settings
+// end with the transaction, so they work through a pooler. $1 is the idle timeout in seconds.
+//
+// $2 is a table name. Without a schema, each role may resolve it to a different table, so
+// all tables of that name count, in an order that cannot deadlock. The exception is one owner
+// that keeps tables apart with search_path, as for tenants: those count together only in the
+// schemas that the default search_path reaches.
+const postgresPrepare = `WITH found AS (
+	SELECT c.oid, c.relname, c.relowner, c.relnamespace, n.nspname, pg_table_is_visible(c.oid) AS visible
+	FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+	WHERE c.relname = $2::name AND c.relkind IN ('r', 'p', 'v', 'f') AND (c.relpersistence <> 't' OR pg_table_is_visible(c.oid))
+), own AS (
+	SELECT coalesce((SELECT nspname FROM found WHERE visible), current_schema()) AS nspname,
+		coalesce((SELECT pg_get_userbyid(relowner) FROM found WHERE visible), current_user) AS owner
+)
+SELECT json_build_object(
+	'commit', CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END,
+	'idle', CASE WHEN $1::int > 0 AND current_setting('idle_in_transaction_session_timeout')::interval
+			NOT BETWEEN interval '1 ms' AND $1::int * interval '1 s'
+		THEN set_config('idle_in_transaction_session_timeout', $1::int || 's', true) END,
+	'role', quote_ident(current_user),
+	'tables', (
+		SELECT json_agg(json_build_object('schema', quote_ident(f.nspname), 'name', quote_ident(f.relname),
+			'usable', f.visible OR has_schema_privilege(f.relnamespace, 'USAGE') AND has_any_column_privilege(f.oid, 'SELECT')
+				AND has_any_column_privilege(f.oid, 'INSERT') AND has_any_column_privilege(f.oid, 'UPDATE')) ORDER BY f.oid)
+		FROM found f, own
+		WHERE f.visible OR pg_get_userbyid(f.relowner) <> own.owner
+			OR (f.nspname = 'public' OR to_regrole(quote_ident(f.nspname)) IS NOT NULL)
+			AND (own.nspname = 'public' OR to_regrole(quote_ident(own.nspname)) IS NOT NULL)
+	))::text`
+
+func (t Table) preparePostgres(ctx context.Context, conn Conn) ([]string, error) {
+	var reply string
+	if err := conn.Scan(ctx, &reply, postgresPrepare, t.IdleSeconds(ctx), t.unqualified()); err != nil {
+		return nil, err
+	}
+	var found struct {
+		Role   string `json:"role"`
+		Tables []struct {
+			Schema string `json:"schema"`
+			Name   string `json:"name"`
+			Usable bool   `json:"usable"`
+		} `json:"tables"`
+	}
+	if err := json.Unmarshal([]byte(reply), &found); err != nil {
+		return nil, fmt.Errorf("list the tables of tokens: %w", err)
+	}
+	if len(found.Tables) == 0 {
+		return []string{t.Name}, nil
+	}
+	names := make([]string, len(found.Tables))
+	for i, table := range found.Tables {
+		if names[i] = table.Schema + "." + table.Name; !table.Usable {
+			return nil, fmt.Errorf("%w: %[2]s may have newer tokens, but role %[3]s cannot use it: "+
+				"run GRANT USAGE ON SCHEMA %[4]s TO %[3]s; GRANT SELECT, INSERT, UPDATE ON %[2]s TO %[3]s; "+
+				"or, if it guards unrelated data, pass your own table with its schema to Table", lock.ErrRefused, names[i], found.Role, table.Schema)
+		}
+	}
+	return names, nil
+}
+
+// unqualified returns the table's name as the catalog spells it, or "" if it has a schema.
+func (t Table) unqualified() string {
+	if strings.Contains(t.Name, ".") {
+		return ""
+	}
+	return strings.ToLower(t.Name)
+}

@@ -1,0 +1,149 @@
+package fencing
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/interlock-go/lock"
+)
+
+// DefaultTable has the tokens unless the caller names another table.
+const DefaultTable = "interlock_fence"
+
+// Table is a table of tokens in one SQL dialect.
+type Table struct {
+	Dialect *Statements
+	Name    string
+	idle    time.Duration // 0: the lock's TTL; negative: no limit
+}
+
+// Conn runs statements with database/sql or pgx.
+type Conn interface {
+	Exec(ctx context.Context, statement string, args ...any) error
+	// Scan reads the only column of the only row. Without a row it returns sql.ErrNoRows.
+	Scan(ctx context.Context, dest any, query string, args ...any) error
+}
+
+var tableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?$`)
+
+// WithName returns t with another name. It panics if the name would need quoting.
+func (t Table) WithName(name string) Table {
+	if !tableName.MatchString(name) {
+		panic(fmt.Sprintf("fence: %q is no name for a table (letters, digits and underscores, as in app.fence)", name))
+	}
+	t.Name = name
+	return t
+}
+
+// WithIdleTimeout returns t with a fixed idle timeout, or with none if d is not positive.
+func (t Table) WithIdleTimeout(d time.Duration) Table {
+	if t.idle = d; d == 0 {
+		t.idle = -1
+	}
+	return t
+}
+
+// maxIdleSeconds is the most that Postgres accepts: it counts milliseconds in 31 bits.
+const maxIdleSeconds = (1<<31 - 1) / 1000
+
+// IdleSeconds returns how long a fenced transaction may be idle, rounded up; 0 for no limit.
+func (t Table) IdleSeconds(ctx context.Context) int64 {
+	d := t.idle
+	if d == 0 {
+		d = lock.DefaultTTL
+		if h, ok := lock.FromContext(ctx); ok && h.TTL() > 0 {
+			d = h.TTL()
+		}
+	}
+	if d < 0 {
+		return 0
+	}
+	return min(int64((d-1)/time.Second)+1, maxIdleSeconds)
+}
+
+// Migrate creates the table unless it is usable already, since the user may lack the right
+// to create one. conn runs each statement in its own transaction.
+func (t Table) Migrate(ctx context.Context, conn Conn) error {
+	tables, err := t.WithIdleTimeout(0).prepare(ctx, conn)
+	if err != nil {
+		return err
+	}
+	s := t.Dialect.For(tables[0])
+	if conn.Exec(ctx, s.Usable) == nil {
+		return nil
+	}
+	// If several callers create it at once, all but one fail, and then find that it exists.
+	if err := conn.Exec(ctx, s.Schema); err != nil && conn.Exec(ctx, s.Usable) != nil {
+		return err
+	}
+	return nil
+}
+
+// Raise raises a resource's token in the transaction tx. It returns that token, or a greater
+// one that the database has seen.
+func (t Table) Raise(ctx context.Context, tx Conn, resource string, token lock.Token) (lock.Token, error) {
+	tables, err := t.prepare(ctx, tx)
+	if err != nil {
+		return 0, fmt.Errorf("fence %q: %w", resource, err)
+	}
+	highest := token
+	for _, table := range tables {
+		seen, err := t.Dialect.For(table).raise(ctx, tx, []byte(resource), int64(token))
+		if err != nil {
+			return 0, fmt.Errorf("fence %q: %w", resource, t.explain(err))
+		}
+		if seen < int64(token) { // MySQL clips a value that does not fit its column
+			return 0, fmt.Errorf("fence %q: %s stored token %d as %d: its column needs 64 bits", resource, table, token, seen)
+		}
+		highest = max(highest, lock.Token(seen))
+	}
+	return highest, nil
+}
+
+func (s Statements) raise(ctx context.Context, tx Conn, resource []byte, token int64) (highest int64, err error) {
+	if s.Returns {
+		if err := tx.Scan(ctx, &highest, s.Raise, resource, token); !errors.Is(err, sql.ErrNoRows) {
+			return highest, err
+		}
+	} else if err := tx.Exec(ctx, s.Raise, resource, token); err != nil {
+		return 0, err
+	}
+	err = tx.Scan(ctx, &highest, s.Highest, resource)
+	return highest, err
+}
+
+// prepare applies the settings that a fenced transaction needs, and returns the tables that
+// have its tokens: at least one.
+func (t Table) prepare(ctx context.Context, conn Conn) ([]string, error) {
+	switch t.Dialect {
+	case &Postgres:
+		return t.preparePostgres(ctx, conn)
+	case &SQLite:
+		return []string{t.Name}, SetBusyTimeout(ctx, conn)
+	}
+	return []string{t.Name}, nil
+}
+
+// SetBusyTimeout makes a connection to SQLite wait up to 5 s while another writes, unless it
+// already has a busy_timeout. Without one it would fail at once.
+func SetBusyTimeout(ctx context.Context, conn Conn) error {
+	var ms int64
+	if err := conn.Scan(ctx, &ms, "PRAGMA busy_timeout"); err != nil || ms > 0 {
+		return err
+	}
+	return conn.Exec(ctx, "PRAGMA busy_timeout = 5000")
+}
+
+// explain adds advice to the error for a missing table.
+func (t Table) explain(err error) error {
+	text := strings.ToLower(err.Error())
+	if strings.Contains(text, strings.ToLower(t.Name)) && (strings.Contains(text, "exist") || strings.Contains(text, "no such table")) {
+		return fmt.Errorf("%w: make the table with Migrate, or with the statement that Schema returns", err)
+	}
+	return err
+}
