@@ -67,6 +67,9 @@ func ask[T any](ctx context.Context, st *store, c *copies, send func(context.Con
 			if a.err == nil {
 				c.blind.Add(-1)
 			}
+			if c.sent.Load() == 1 && isInterrupted(a.err) {
+				start()
+			}
 			if failed++; a.err == nil || refused(a.err) || failed == c.sent.Load() {
 				return a.res, a.err
 			}

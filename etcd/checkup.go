@@ -5,84 +5,152 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/checkup"
 )
 
-// Checkup implements [checkup.Patient].
+type findings []checkup.Finding
+
+func (f *findings) add(grave bool, what, why, mend string) {
+	*f = append(*f, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
+}
+
+// denied reports whether err is for lack of rights, and if so records the skipped check.
+func (f *findings) denied(err error, what, command string) bool {
+	if !isDenied(err) {
+		return false
+	}
+	*f = append(*f, checkup.Unchecked(what, "the user lacks the right to read that", "as root, run: etcdctl "+command))
+	return true
+}
+
+// isDenied compares text, because the maintenance service does not use the usual error code.
+func isDenied(err error) bool {
+	return err != nil && strings.HasSuffix(err.Error(), ": permission denied")
+}
+
+// Checkup implements [checkup.Patient]. It writes no key and grants no lease.
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	var all []checkup.Finding
-	found := func(grave bool, what, why, mend string) {
-		all = append(all, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
+	var f findings
+	if err := st.checkMembers(ctx, &f); err != nil {
+		return f, mapped(err)
 	}
-	members, err := st.client.MemberList(ctx)
-	if err != nil {
-		return nil, mapped(err)
+	switch _, _, err := st.readKeys(ctx); {
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		f.add(true, "the user has no rights on "+st.prefix, "it cannot take a lock", "etcdctl role grant-permission ROLE readwrite --prefix "+st.prefix)
+	case err != nil:
+		f.add(true, "a linearizable read fails", "without a quorum no lock can be taken or renewed", "make sure that a majority of the members runs, and that they reach each other")
+		return f, err
 	}
-	members.Members = slices.DeleteFunc(members.Members, func(m *pb.Member) bool { return m.IsLearner }) // it has no vote
-	away := 0
-	var errs []error
-	for _, m := range members.Members {
-		name := "member " + m.Name
-		if len(m.ClientURLs) == 0 {
-			found(false, name+" has never started", "it counts for the quorum but cannot vote", fmt.Sprintf("start it, or: etcdctl member remove %x", m.ID))
-			away++
-			continue
-		}
-		name += " at " + m.ClientURLs[0]
-		one, cancel := context.WithTimeout(ctx, 2*time.Second)
-		status, err := st.client.Status(one, m.ClientURLs[0])
-		cancel()
-		switch {
-		case err != nil:
-			away++
-			found(false, name+" does not answer: "+err.Error(), "after one more failure there may be no quorum, and then no lock can be taken or renewed", "start it, or check the network between this host and the member")
-			continue
-		case status.Leader == 0:
-			found(true, name+" knows no leader", "without one no lock can be taken or renewed", "make sure that a majority of the members runs, and that they reach each other")
-		}
-		if quota := status.DbSizeQuota; quota > 0 && status.DbSize > quota/10*8 {
-			found(true, fmt.Sprintf("%s: its database has %d of %d MB", name, status.DbSize>>20, quota>>20), "when that is full no lock can be taken",
-				"etcdctl compact $(etcdctl endpoint status -w json | jq '.[0].Status.header.revision') && etcdctl defrag --cluster")
-		}
+	err := st.checkAlarms(ctx, &f)
+	return f, mapped(err)
+}
+
+func (st *store) checkMembers(ctx context.Context, f *findings) error {
+	list, err := ask(ctx, st, new(copies), func(ctx context.Context) (*clientv3.MemberListResponse, error) {
+		return st.client.MemberList(ctx, clientv3.WithSerializable())
+	})
+	if f.denied(err, "the list of members", "member list") {
+		return nil
+	} else if err != nil {
+		return err
 	}
-	if n := len(members.Members); away > 0 && n-away <= n/2 {
-		found(true, fmt.Sprintf("%d of %d members are down", away, n), "there is no quorum, so no lock can be taken or renewed", "start the others")
-	} else if n == 1 {
-		found(false, "there is only one member", "while it is down no lock can be taken or renewed", "run three members: etcdctl member add")
+	members := slices.DeleteFunc(list.Members, func(m *pb.Member) bool { return m.IsLearner }) // it has no vote
+	if n := len(members); n == 1 {
+		f.add(false, "there is only one member", "while it is down no lock can be taken or renewed", "run three members: etcdctl member add")
 	} else if n%2 == 0 {
-		found(false, fmt.Sprintf("there are %d members", n), fmt.Sprintf("they survive no more failures than %d members", n-1), "add one, or remove one")
+		f.add(false, fmt.Sprintf("there are %d members", n), fmt.Sprintf("they survive no more failures than %d members", n-1), "add one, or remove one")
 	}
-	alarms, err := st.client.AlarmList(ctx)
-	errs = append(errs, mapped(err))
-	if err == nil {
-		for _, a := range alarms.Alarms {
-			if a.Alarm == pb.AlarmType_NOSPACE {
-				found(true, fmt.Sprintf("member %x has the alarm NOSPACE", a.MemberID), "no lock can be taken", "make room (etcdctl compact, etcdctl defrag --cluster), then: etcdctl alarm disarm")
-			} else {
-				found(true, fmt.Sprintf("member %x has the alarm %v", a.MemberID, a.Alarm), "members may disagree on who has a lock", "replace that member from a healthy one")
-			}
+	// The client's endpoints come first: advertised addresses may be unreachable from here.
+	statuses := make(map[uint64]*clientv3.StatusResponse)
+	for _, endpoint := range st.endpoints() {
+		switch status, err := st.status(ctx, endpoint); {
+		case f.denied(err, "the members' status and free space", "endpoint status --cluster"):
+			return nil
+		case err != nil: // reported with its member
+		case status.Header.ClusterId != list.Header.ClusterId:
+			f.add(true, endpoint+" belongs to a different cluster than another endpoint", "each cluster can grant the same lock", "list only members of one cluster")
+		default:
+			statuses[status.Header.MemberId] = status
 		}
 	}
-	trip, err := checkup.Trip(func() error { // granting and revoking a lease writes to disk
-		l, err := st.client.Grant(ctx, int64(max(st.least, time.Second)/time.Second))
-		if err == nil {
-			_, err = st.client.Revoke(ctx, l.ID)
+	for _, m := range members {
+		st.checkMember(ctx, f, m, statuses[m.ID])
+	}
+	return nil
+}
+
+// endpoints avoids the client's list, which is empty for a moment during a reconnect.
+func (st *store) endpoints() []string {
+	if st.servers != nil || st.leases == nil {
+		return st.servers
+	}
+	return st.client.Endpoints()
+}
+
+func (st *store) status(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return st.client.Status(ctx, endpoint)
+}
+
+// checkMember asks for the member's status if that is nil.
+func (st *store) checkMember(ctx context.Context, f *findings, m *pb.Member, status *clientv3.StatusResponse) {
+	name := "member " + m.Name
+	if len(m.ClientURLs) == 0 {
+		f.add(false, name+" has never started", "it counts for the quorum but cannot vote", fmt.Sprintf("start it, or: etcdctl member remove %x", m.ID))
+		return
+	}
+	name += " at " + m.ClientURLs[0]
+	if status == nil {
+		var err error
+		if status, err = st.status(ctx, m.ClientURLs[0]); err != nil {
+			f.add(false, name+" does not answer: "+err.Error(), "after one more failure there may be no quorum, and then no lock can be taken or renewed", "start it, or check the network between this host and the member")
+			return
 		}
+	}
+	if status.Leader == 0 {
+		f.add(true, name+" knows no leader", "without one no lock can be taken or renewed", "make sure that a majority of the members runs, and that they reach each other")
+	}
+	if quota := status.DbSizeQuota; quota == 0 {
+		*f = append(*f, checkup.Unchecked("the free space of "+name, "etcd "+status.Version+" does not report its quota",
+			fmt.Sprintf("compare its %d MB with --quota-backend-bytes", status.DbSize>>20)))
+	} else if quota > 0 && status.DbSize > quota/10*8 {
+		f.add(true, fmt.Sprintf("%s: its database has %d of %d MB", name, status.DbSize>>20, quota>>20), "when that is full no lock can be taken",
+			"etcdctl compact $(etcdctl endpoint status -w json | jq '.[0].Status.header.revision') && etcdctl defrag --cluster")
+	}
+}
+
+// checkAlarms also measures a write: the request for the alarms goes through the raft log.
+func (st *store) checkAlarms(ctx context.Context, f *findings) error {
+	var alarms *clientv3.AlarmResponse
+	trip, err := checkup.Trip(func() (err error) {
+		alarms, err = ask(ctx, st, new(copies), st.client.AlarmList)
 		return err
 	})
-	switch {
-	case err != nil:
-		errs = append(errs, mapped(err))
-	case trip/2 > 100*time.Millisecond:
-		found(false, "a write takes "+(trip/2).Round(time.Millisecond).String(), "each lock needs two writes. Slow disks also cause elections, which delay renewals",
-			"give the members disks that write in under 10 ms: see etcd_disk_wal_fsync_duration_seconds at /metrics")
-	default:
-		all = append(all, checkup.Slow(trip/2, lock.DefaultTTL)...)
+	if f.denied(err, "the alarms and the time of a write", "alarm list") {
+		return nil
+	} else if err != nil {
+		return err
 	}
-	return all, errors.Join(errs...)
+	for _, a := range alarms.Alarms {
+		if a.Alarm == pb.AlarmType_NOSPACE {
+			f.add(true, fmt.Sprintf("member %x has the alarm NOSPACE", a.MemberID), "no lock can be taken", "make room (etcdctl compact, etcdctl defrag --cluster), then: etcdctl alarm disarm")
+		} else {
+			f.add(true, fmt.Sprintf("member %x has the alarm %v", a.MemberID, a.Alarm), "members may disagree on who has a lock", "replace that member from a healthy one")
+		}
+	}
+	if trip > 100*time.Millisecond {
+		f.add(false, "a write takes "+trip.Round(time.Millisecond).String(), "each lock needs two writes. Slow disks also cause elections, which delay renewals",
+			"give the members disks that write in under 10 ms: see etcd_disk_wal_fsync_duration_seconds at /metrics")
+	}
+	*f = append(*f, checkup.Slow(trip, lock.DefaultTTL)...)
+	return nil
 }

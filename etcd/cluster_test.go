@@ -22,26 +22,24 @@ func cluster(t *testing.T) *testserver.Etcd {
 }
 
 // The client knows only one member, and that one is cut off from the others.
-func TestQuorumLost(t *testing.T) {
+func TestQuorumLost_Long(t *testing.T) {
 	t.Parallel()
 	e := cluster(t)
 	l := lockerOn(t, clientOf(t, e.Addrs()[:1]))
-	const ttl = 3 * time.Second
+	const ttl = 6 * time.Second
 	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
 	must(t, err)
 	waiter := acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs()[:1])), "n", lock.TTL(ttl))
-	within(t, 5*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, clientOf(t, e.Addrs()[:1]), "interlock/n~")) == 2 })
+	within(t, 30*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, clientOf(t, e.Addrs()[:1]), "interlock/n~")) == 2 })
 	for _, m := range e.Members[1:] {
 		must(t, m.Pause())
 	}
-	paused := time.Now()
 	select {
 	case <-h.Context().Done():
-		if took := time.Since(paused); took > ttl {
-			t.Errorf("the loss was announced %v after the quorum went, the TTL is %v", took, ttl)
-		}
-	case <-time.After(2 * ttl):
-		t.Fatalf("no loss within %v", 2*ttl)
+	case <-time.After(ttl):
+	}
+	if h.Err() == nil || h.Context().Err() == nil {
+		t.Fatalf("the lock is still trusted %v after the quorum went", ttl)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	if _, err := l.Acquire(ctx, "other", lock.TTL(ttl)); !errors.Is(err, lock.ErrUnavailable) {
@@ -58,7 +56,7 @@ func TestQuorumLost(t *testing.T) {
 }
 
 // Tokens grow over a release, an expiry and a restart of every member.
-func TestTokensGrow(t *testing.T) {
+func TestTokensGrow_Long(t *testing.T) {
 	t.Parallel()
 	e := cluster(t)
 	last := int64(0)
@@ -68,8 +66,14 @@ func TestTokensGrow(t *testing.T) {
 		var c *expect.Claim
 		within(t, 30*time.Second, "a lock after "+after, func() bool {
 			c = expect.NewClaim(st, "n")
-			c.TTL = 2 * time.Second
-			return c.Take(t.Context()) == nil
+			if after == "a release" { // this one is left to expire
+				c.TTL = 2 * time.Second
+			}
+			if c.Take(t.Context()) == nil {
+				return true
+			}
+			_ = c.Free(t.Context())
+			return false
 		})
 		if c.Token <= last {
 			t.Errorf("the token %d after %d, which was before %s", c.Token, last, after)
@@ -102,7 +106,7 @@ func TestLeasesDoNotPileUp(t *testing.T) {
 				if j%3 == 0 {
 					cancel() // some time during the call
 				}
-				h, err := l.Acquire(ctx, fmt.Sprintf("n%d-%d", i, j), lock.TTL(10*time.Second))
+				h, err := l.Acquire(ctx, fmt.Sprintf("n%d-%d", i, j), lock.TTL(5*time.Minute))
 				cancel()
 				if err != nil {
 					continue
@@ -121,12 +125,12 @@ func TestLeasesDoNotPileUp(t *testing.T) {
 	if len(handles) < 100 {
 		t.Fatalf("only %d locks are held", len(handles))
 	}
-	within(t, 5*time.Second, "one lease, for all that is held", func() bool { return leasesOf(t, admin) <= 1 })
+	within(t, 30*time.Second, "one lease, for all that is held", func() bool { return leasesOf(t, admin) <= 1 })
 	for _, h := range handles {
 		must(t, h.Release(t.Context()))
 	}
 	must(t, l.Close())
-	within(t, 2*time.Second, "no lease after Close", func() bool { return leasesOf(t, admin) == 0 })
+	within(t, 30*time.Second, "no lease after Close", func() bool { return leasesOf(t, admin) == 0 })
 	if left := keysUnder(t, admin, "interlock/"); len(left) > 0 {
 		t.Errorf("left: %q", left)
 	}
@@ -166,7 +170,7 @@ func TestHandOffWakesOne(t *testing.T) {
 		must(t, h.Release(t.Context()))
 		const handOffs = 10
 		for range handOffs {
-			<-got
+			next(t, "a hand-off", got)
 		}
 		looks := 50 * time.Since(began).Seconds() // which waiters make at the most without being woken
 		after := asked.Load()

@@ -14,24 +14,22 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	for _, mode := range []struct {
-		name string
-		o    testserver.EtcdOptions
-	}{
-		{"one server, the system's, which may be old", testserver.EtcdOptions{Own: true, System: true}},
-		{"three servers", testserver.EtcdOptions{Own: true, Members: 3}},
-	} {
-		t.Run(mode.name, func(t *testing.T) {
-			conformance.Run(t, conformance.Subject{
-				Start:    func(context.Context) (*conformance.Server, error) { return startForConformance(t, mode.o), nil },
-				WithAddr: func(_, addr string) (string, error) { return "etcd://" + addr, nil },
-				ServerAddr: func(url string) (string, error) {
-					return strings.Split(strings.TrimPrefix(url, "etcd://"), ",")[0], nil
-				},
-				Without: []string{"SmallestPool", "Login"}, // there is one connection; see TestUsers
-			})
-		})
-	}
+	runConformance(t, testserver.EtcdOptions{Own: true, System: true}) // which may be old
+}
+
+func TestConformanceOfCluster_Long(t *testing.T) {
+	runConformance(t, testserver.EtcdOptions{Own: true, Members: 3})
+}
+
+func runConformance(t *testing.T, o testserver.EtcdOptions) {
+	conformance.Run(t, conformance.Subject{
+		Start:    func(context.Context) (*conformance.Server, error) { return startForConformance(t, o), nil },
+		WithAddr: func(_, addr string) (string, error) { return "etcd://" + addr, nil },
+		ServerAddr: func(url string) (string, error) {
+			return strings.Split(strings.TrimPrefix(url, "etcd://"), ",")[0], nil
+		},
+		Without: []string{"SmallestPool", "Login"}, // there is one connection; see TestUsers
+	})
 }
 
 func startForConformance(t *testing.T, o testserver.EtcdOptions) *conformance.Server {

@@ -10,7 +10,7 @@
 //
 // Each acquisition has a key in the queue of its name, and the first in the queue has the
 // lock. Taking a free lock is one round trip. The token is the revision that created the
-// key. A Locker has one lease for each TTL in use, which all its locks with that TTL share.
+// key. A Locker has one lease for each TTL in use, which up to 10,000 of its locks share.
 // docs/backends/etcd.md says more.
 //
 // # How it waits
@@ -35,6 +35,7 @@
 //	etcds://…                                      the same over TLS
 //
 //	ca= cert= key=    PEM files, for etcds: the servers' CA; the client's certificate and key
+//	leading_slash=    true for keys that begin with /prefix/
 //
 // and those of every Locker: see [lock.Open]. The default prefix is interlock. The TTL is
 // in whole seconds, from 2 s (or the shortest that the servers' election timeout allows) to

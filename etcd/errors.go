@@ -62,6 +62,12 @@ func refused(err error) bool {
 	return errors.Is(err, rpctypes.ErrLeaseNotFound)
 }
 
+// isInterrupted reports whether a request met a broken connection or a member that is
+// stepping down, so that another attempt may succeed at once.
+func isInterrupted(err error) bool {
+	return status.Code(err) == codes.Unavailable || errors.Is(err, rpctypes.ErrLeaderChanged) || errors.Is(err, rpctypes.ErrStopped)
+}
+
 // lasting reports whether an error of the connection is permanent.
 func lasting(err error) bool {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -133,11 +134,12 @@ func TestFormatOthers(t *testing.T) {
 		{2, slot.Mark(1), "10000+2#1 a web#1:4711+3"},
 		{driver.Any, "", "10000+2147483647 a web#1:4711+3"},
 	} {
-		value := valueOf(10*time.Second, test.others, test.mark, 10, "web#1:4711+3")
-		owner, ttl := holder([]byte(value))
+		value := record{ttl: 10 * time.Second, others: test.others, mark: test.mark, lease: 10, owner: "web#1:4711+3"}.String()
+		read := parseRecord(&mvccpb.KeyValue{Value: []byte(value), Lease: 10})
+		owner, ttl := read.owner, read.ttl
 		taken := slot.Taken{}
 		addSlot(taken, []byte(value))
-		if value != test.want || othersOf([]byte(value)) != test.others || owner != "web#1:4711+3" || ttl != 10*time.Second || taken[1] != (test.mark != "") {
+		if value != test.want || read.String() != value || othersOf([]byte(value)) != test.others || owner != "web#1:4711+3" || ttl != 10*time.Second || taken[1] != (test.mark != "") {
 			t.Errorf("%q, read as %d others, %q, %v, the slots %v; want %q", value, othersOf([]byte(value)), owner, ttl, taken, test.want)
 		}
 	}

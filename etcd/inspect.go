@@ -3,6 +3,7 @@ package etcd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -23,32 +24,43 @@ const page = 1000
 // Inspect implements [driver.Inspector]. It returns at most the first thousand claims.
 func (st *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
 	queue := st.queueOf(name)
-	res, err := st.client.Get(ctx, queue, clientv3.WithRange(queueEnd(queue)), clientv3.WithLimit(page),
+	res, err := st.get(ctx, queue, clientv3.WithRange(queueEnd(queue)), clientv3.WithLimit(page),
 		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
 	if err != nil {
 		return nil, mapped(err)
 	}
-	return st.entriesOf(ctx, name, slices.DeleteFunc(res.Kvs, func(kv *mvccpb.KeyValue) bool { return !isClaim(kv) }), make(lefts)), nil
+	return st.entriesOf(ctx, name, slices.DeleteFunc(res.Kvs, func(kv *mvccpb.KeyValue) bool { return !isClaim(kv) }), make(lefts), res.Header.RaftTerm), nil
+}
+
+// get is the client's Get, but does not wait for a frozen member.
+func (st *store) get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	return ask(ctx, st, new(copies), func(ctx context.Context) (*clientv3.GetResponse, error) { return st.client.Get(ctx, key, opts...) })
 }
 
 // lefts caches how long each lease lives unless it is renewed: many locks share one.
 type lefts map[int64]time.Duration
 
 // entriesOf returns the holders and waiters of a lock. queue has its claims, in order.
-func (st *store) entriesOf(ctx context.Context, name string, queue []*mvccpb.KeyValue, known lefts) (all []driver.Entry) {
+func (st *store) entriesOf(ctx context.Context, name string, queue []*mvccpb.KeyValue, known lefts, term uint64) (all []driver.Entry) {
 	room := driver.Any // how many holders all claims so far allow beside each
 	for _, kv := range queue {
-		e, others := entryOf(name, kv), othersOf(kv.Value)
-		room = min(room, others)
+		r := parseRecord(kv)
+		if r.overdue(term) {
+			continue
+		}
+		e := driver.Entry{Name: name, ID: claimID(kv), Owner: r.owner, Lost: r.revoked}
+		room = min(room, r.others)
 		if e.Waits = len(all) > room; !e.Waits {
 			left, ok := known[kv.Lease]
 			if !ok {
 				left = st.left(ctx, kv.Lease)
 				known[kv.Lease] = left
 			}
-			e.Left = left
+			if e.Left = left; r.restarted(term) {
+				e.Left = min(left, max(time.Until(r.until), time.Millisecond))
+			}
 		}
-		if !e.Waits && others == 0 {
+		if !e.Waits && r.others == 0 {
 			e.Token = kv.CreateRevision
 		}
 		all = append(all, e)
@@ -56,22 +68,13 @@ func (st *store) entriesOf(ctx context.Context, name string, queue []*mvccpb.Key
 	return all
 }
 
-// entryOf returns the entry of a claim's key.
-func entryOf(name string, kv *mvccpb.KeyValue) driver.Entry {
-	_, id, _ := strings.Cut(string(kv.Key), "~")
-	e := driver.Entry{Name: name, ID: id}
-	if part := strings.SplitN(string(kv.Value), " ", 3); len(part) == 3 {
-		e.Owner, e.Lost = part[2], strings.HasSuffix(part[1], revoked)
-	}
-	return e
-}
-
-// revoked follows the lease in the value of a lock that was taken away.
-const revoked = "!"
+func claimID(kv *mvccpb.KeyValue) string { return cmp.Or(parseRecord(kv).id, keyID(kv)) }
 
 // left returns how long a lease lives unless it is renewed; 0 if that is not known.
 func (st *store) left(ctx context.Context, lease int64) time.Duration {
-	res, err := st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
+	res, err := ask(ctx, st, new(copies), func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+		return st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
+	})
 	if err != nil || res.TTL < 0 {
 		return 0
 	}
@@ -84,6 +87,7 @@ func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry
 		from := st.prefix + percent.Encode(prefix, percent.Marks)
 		end, known := clientv3.GetPrefixRangeEnd(from), make(lefts)
 		var queue []*mvccpb.KeyValue // of the name being read
+		var term uint64
 		tell := func() bool {
 			if len(queue) == 0 {
 				return true
@@ -94,7 +98,7 @@ func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry
 				return true
 			}
 			slices.SortFunc(queue, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
-			for _, e := range st.entriesOf(ctx, name, queue, known) {
+			for _, e := range st.entriesOf(ctx, name, queue, known, term) {
 				if !e.Waits && !yield(e, nil) {
 					return false
 				}
@@ -102,11 +106,12 @@ func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry
 			return true
 		}
 		for {
-			res, err := st.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(page))
+			res, err := st.get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(page))
 			if err != nil {
 				yield(driver.Entry{}, mapped(err))
 				return
 			}
+			term = res.Header.RaftTerm
 			for _, kv := range res.Kvs {
 				switch {
 				case !isClaim(kv) || queueIn(kv.Key) == st.prefix: // another program's key, or a lease's bar
@@ -133,33 +138,40 @@ func queueIn(key []byte) string {
 }
 
 // Revoke implements [driver.Inspector]. The key keeps its place at the head of the queue,
-// but its holder finds that it was changed.
+// but its holder finds that it was changed. A key that only MinHold keeps is deleted.
 func (st *store) Revoke(ctx context.Context, e driver.Entry) error {
-	key := st.queueOf(e.Name) + e.ID
+	queue := st.queueOf(e.Name)
+	ifGone := driver.ErrTaken
 	for range 5 {
-		res, err := st.client.Get(ctx, key)
+		res, err := st.get(ctx, queue, clientv3.WithRange(queueEnd(queue)))
 		if err != nil {
 			return mapped(err)
 		}
-		if len(res.Kvs) == 0 {
-			return driver.ErrTaken
+		i := slices.IndexFunc(res.Kvs, func(kv *mvccpb.KeyValue) bool { return isClaim(kv) && claimID(kv) == e.ID })
+		if i < 0 {
+			return ifGone
 		}
-		kv := res.Kvs[0]
-		part := strings.SplitN(string(kv.Value), " ", 3)
-		switch {
-		case len(part) == 3 && strings.HasSuffix(part[1], revoked):
+		kv := res.Kvs[i]
+		var op clientv3.Op
+		switch r := parseRecord(kv); {
+		case r.revoked:
 			return nil
-		case len(part) < 3 || part[1] != hex(clientv3.LeaseID(kv.Lease)): // it still waits, or is kept for MinHold
+		case r.released:
+			op = clientv3.OpDelete(string(kv.Key))
+		case r.lease == 0:
+			return fmt.Errorf("%w: the holder runs a release without Break, and would not notice it: stop its process", driver.ErrUnsupported)
+		case int64(r.lease) != kv.Lease: // it still waits
 			return driver.ErrTaken
+		default:
+			r.revoked = true
+			op = clientv3.OpPut(string(kv.Key), r.String(), clientv3.WithIgnoreLease())
 		}
-		part[1] += revoked
-		done, err := st.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", kv.ModRevision)).
-			Then(clientv3.OpPut(key, strings.Join(part, " "), clientv3.WithIgnoreLease())).Commit()
-		if err != nil {
+		done, err := st.txn(ctx, new(copies), ifUnchanged(kv, op))
+		if err != nil || done.parts[0].Succeeded {
 			return mapped(err)
 		}
-		if done.Succeeded {
-			return nil
+		if done.copies > 1 { // another copy may have succeeded
+			ifGone = nil
 		}
 	}
 	return errUnsettled

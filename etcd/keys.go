@@ -34,32 +34,82 @@ func hex(l clientv3.LeaseID) string { return strconv.FormatInt(int64(l), 16) }
 // isClaim reports whether a key belongs to a claim: other programs may have keys in the
 // same range.
 func isClaim(kv *mvccpb.KeyValue) bool {
-	_, id, _ := strings.Cut(string(kv.Key), "~")
+	id := keyID(kv)
 	return kv.Lease != 0 && len(id) == idLen && strings.Trim(id, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz") == ""
 }
 
 const idLen = 26
 
-// valueOf returns the value of a claim's key. Its parts are the TTL; a plus sign and how
-// many others may have the lock beside it, if any, with the mark of its slot; the lease
-// that the lock is attached to; and the owner.
-func valueOf(ttl time.Duration, others int, mark string, l clientv3.LeaseID, owner string) string {
-	first := strconv.FormatInt(ttl.Milliseconds(), 10)
-	if others > 0 {
-		first += "+" + strconv.Itoa(others) + mark
-	}
-	return first + " " + hex(l) + " " + owner
+// record is the content of a claim's key. Its value is
+//
+//	ttl[+others[#slot]] lease[/id][@until:term][!] owner
+//
+// or, in format 1, only the TTL and the owner.
+type record struct {
+	ttl     time.Duration
+	others  int              // see driver.Claim
+	mark    string           // of its slot
+	lease   clientv3.LeaseID // the key is attached to it while it holds the lock; 0 in format 1
+	id      string           // the claim's, if the key has that of an earlier claim: see keyCache
+	until   time.Time        // the end of MinHold, after a release
+	term    uint64           // the raft term at that release
+	revoked bool             // by Break
+	owner   string
+
+	released bool // only MinHold keeps it; not stored
 }
 
-// holder returns the owner and the TTL from a claim's value.
-func holder(value []byte) (owner string, ttl time.Duration) {
-	if part := strings.SplitN(string(value), " ", 3); len(part) == 3 {
-		ms, _, _ := strings.Cut(part[0], "+")
-		if n, err := strconv.ParseInt(ms, 10, 64); err == nil {
-			return part[2], time.Duration(n) * time.Millisecond
-		}
+func (r record) String() string {
+	value := strconv.FormatInt(r.ttl.Milliseconds(), 10)
+	if r.others > 0 {
+		value += "+" + strconv.Itoa(r.others) + r.mark
 	}
-	return "", 0
+	value += " " + hex(r.lease)
+	if r.id != "" {
+		value += "/" + r.id
+	}
+	if !r.until.IsZero() {
+		value += "@" + strconv.FormatInt(r.until.UnixMilli(), 10) + ":" + strconv.FormatUint(r.term, 10)
+	}
+	if r.revoked {
+		value += "!"
+	}
+	return value + " " + r.owner
+}
+
+// parseRecord leaves fields that are missing or malformed zero.
+func parseRecord(kv *mvccpb.KeyValue) record {
+	first, rest, _ := strings.Cut(string(kv.Value), " ")
+	ttl, _, _ := strings.Cut(first, "+")
+	ms, _ := strconv.ParseInt(ttl, 10, 64)
+	r := record{ttl: time.Duration(ms) * time.Millisecond, others: othersOf(kv.Value), owner: rest}
+	if i := strings.IndexByte(first, '#'); i >= 0 {
+		r.mark = first[i:]
+	}
+	state, owner, ok := strings.Cut(rest, " ")
+	state, revoked := strings.CutSuffix(state, "!")
+	state, end, _ := strings.Cut(state, "@")
+	state, id, _ := strings.Cut(state, "/")
+	lease, err := strconv.ParseInt(state, 16, 64)
+	// An owner in format 1 can look like a lease. But the IDs of that format have no 0, with
+	// which a ULID begins, and its keys are written only once.
+	if !ok || err != nil || lease != kv.Lease && kv.Version == 1 && !strings.HasPrefix(keyID(kv), "0") {
+		return r
+	}
+	r.lease, r.id, r.revoked, r.owner = clientv3.LeaseID(lease), id, revoked, owner
+	r.released = lease != kv.Lease && kv.Version > 1 // a waiter's key was written only once
+	until, term, _ := strings.Cut(end, ":")
+	if ms, err := strconv.ParseInt(until, 10, 64); err == nil {
+		r.until = time.UnixMilli(ms)
+		r.term, _ = strconv.ParseUint(term, 10, 64)
+	}
+	return r
+}
+
+// keyID returns the part of a key after its name.
+func keyID(kv *mvccpb.KeyValue) string {
+	_, id, _ := strings.Cut(string(kv.Key), "~")
+	return id
 }
 
 // othersOf returns from a claim's value how many may have the lock beside it.

@@ -31,6 +31,11 @@ type lease struct {
 	asking chan struct{} // a semaphore: one keep-alive at a time
 	made   copies        // copies of the request that granted it
 
+	term        uint64                // the last raft term seen before it was granted
+	outdated    atomic.Bool           // a later term was seen: see renew.go
+	replacement atomic.Pointer[lease] // where its locks move then
+	replacing   chan struct{}         // a semaphore: one replacement at a time
+
 	mu     sync.Mutex
 	proven driver.Instant // when the last request that surely renewed it was sent
 	beat   *beat          // the last answered keep-alive
@@ -56,6 +61,7 @@ func (l *lease) age() time.Duration { return driver.Now().Sub(l.since()) }
 // raft term of a later answer. If b's answer had another term, it may have come from a
 // deposed leader.
 func (l *lease) renewed(b *beat, term uint64) bool {
+	l.observeTerm(term)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if b == nil || b.term != term {
@@ -65,6 +71,12 @@ func (l *lease) renewed(b *beat, term uint64) bool {
 		l.proven = b.sent
 	}
 	return true
+}
+
+func (l *lease) observeTerm(term uint64) {
+	if term > l.term {
+		l.outdated.Store(true)
+	}
 }
 
 func (l *lease) lastBeat() *beat {
@@ -112,33 +124,49 @@ func (st *store) make(ctx context.Context, p *leases, ttl time.Duration) (*lease
 	return l, nil
 }
 
-// grant requests a lease. The client chooses its ID, so that a copy of the request does not
-// grant a second one.
+// grant requests a lease.
 func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
-	l := &lease{id: clientv3.LeaseID(mathrand.Int64N(1<<62) + 1), proven: driver.Now(), asking: make(chan struct{}, 1)}
-	granted, err := ask(ctx, st, &l.made, func(ctx context.Context) (time.Duration, error) {
-		res, err := st.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(ttl / time.Second), ID: int64(l.id)})
-		if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrLeaseExist) {
-			made, err := st.client.TimeToLive(ctx, l.id) // another copy made it
-			if err == nil && made.GrantedTTL == 0 {      // it has ended, or a deposed leader does not know it
-				err = rpctypes.ErrLeaseNotFound
-			}
-			if err != nil {
-				return 0, err
-			}
-			return time.Duration(made.GrantedTTL) * time.Second, nil
-		} else if err != nil {
-			return 0, err
-		}
-		return time.Duration(res.TTL) * time.Second, nil
+	l := &lease{proven: driver.Now(), term: st.term.Load(), asking: make(chan struct{}, 1), replacing: make(chan struct{}, 1)}
+	id := mathrand.Int64N(1<<62) + 1
+	res, err := ask(ctx, st, &l.made, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
+		return st.sendGrant(ctx, id, int64(ttl/time.Second))
 	})
 	if err != nil {
 		return nil, mapped(err)
 	}
-	l.ttl = granted
+	st.term.Store(res.Header.GetRaftTerm())
+	l.id, l.ttl = clientv3.LeaseID(res.ID), time.Duration(res.TTL)*time.Second
 	l.over, l.end = context.WithCancel(st.life)
 	return l, nil
 }
+
+// sendGrant names the lease's ID if it can, so that a copy of the request does not grant a
+// second one.
+func (st *store) sendGrant(ctx context.Context, id, seconds int64) (*pb.LeaseGrantResponse, error) {
+	if st.leases == nil {
+		res, err := st.client.Grant(ctx, seconds)
+		if err != nil {
+			return nil, err
+		}
+		return &pb.LeaseGrantResponse{Header: res.ResponseHeader, ID: int64(res.ID), TTL: res.TTL}, nil
+	}
+	res, err := st.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: seconds, ID: id})
+	if err = clientv3.ContextError(ctx, err); !errors.Is(err, rpctypes.ErrLeaseExist) {
+		return res, err
+	}
+	made, err := st.client.TimeToLive(ctx, clientv3.LeaseID(id)) // another copy made it
+	if err != nil {
+		return nil, err
+	}
+	if made.GrantedTTL == 0 { // it has ended, or a deposed leader does not know it
+		return nil, rpctypes.ErrLeaseNotFound
+	}
+	return &pb.LeaseGrantResponse{Header: made.ResponseHeader, ID: id, TTL: made.GrantedTTL}, nil
+}
+
+// maxLeaseKeys bounds the claims under one lease. The servers delete all keys of an expired
+// lease in one step, and apply no other write meanwhile.
+const maxLeaseKeys = 10_000
 
 // usable renews the lease unless that was done a moment ago, and reports whether claims may
 // use it. The transaction that follows confirms the renewal. An idle lease is not renewed
@@ -149,7 +177,7 @@ func (st *store) usable(ctx context.Context, l *lease, idle bool) (bool, error) 
 		fresh = l.ttl / 2
 	}
 	switch {
-	case l.isOver():
+	case l.isOver(), l.pool.Live(l) > maxLeaseKeys, l.pool == st.locks && l.outdated.Load():
 		return false, nil
 	case l.age() <= fresh:
 		return true, nil
@@ -179,6 +207,9 @@ func (st *store) usable(ctx context.Context, l *lease, idle bool) (bool, error) 
 // revoke ends a lease, in the background. If that fails the lease expires, since nobody
 // keeps it alive.
 func (st *store) revoke(l *lease) {
+	if r := l.replacement.Load(); r != nil {
+		st.revoke(r)
+	}
 	l.end()
 	st.ending.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), max(2*time.Second, 3*st.pace.usual()))
@@ -192,7 +223,9 @@ func (st *store) revoke(l *lease) {
 // lose marks the lease as ended, so that no new claim uses it.
 func (l *lease) lose() {
 	l.end()
-	l.pool.Retire(l)
+	if l.pool != nil {
+		l.pool.Retire(l)
+	}
 }
 
 // keep renews a lease while waiters need it. Held locks are renewed by their holders.
@@ -205,38 +238,10 @@ func (st *store) keep(l *lease) {
 		case <-l.over.Done():
 		}
 		if l.waiting.Load() > 0 && l.age() > l.ttl/3 {
-			_ = st.prove(l.over, l, nil)
+			st.renewForWaiters(l)
 		}
 	}
 	l.lose()
-}
-
-// errElection means that a deposed leader may have confirmed a renewal.
-var errElection = fmt.Errorf("%w: the cluster's leader changed during the renewal", driver.ErrUnavailable)
-
-// prove renews a lease, and answers the claims whose locks are attached to it.
-func (st *store) prove(ctx context.Context, l *lease, claims []*driver.Claim) error {
-	fresh := driver.Now().Add(-l.ttl / 24) // claims that are renewed at the same time share a keep-alive
-	for range 3 {
-		b, err := st.renewLease(ctx, l, fresh)
-		if err != nil {
-			return err
-		}
-		term := b.term
-		if l.pool == st.locks { // nobody relies on the leases of waiting keys
-			if term, err = st.look(ctx, claims); err != nil {
-				return err
-			}
-		}
-		if l.renewed(b, term) {
-			for _, c := range claims {
-				c.From = l.since()
-			}
-			return nil
-		}
-		fresh = driver.Now()
-	}
-	return errElection
 }
 
 // renewLease returns an answered keep-alive that was sent after fresh.
@@ -268,52 +273,12 @@ func (st *store) renewLease(ctx context.Context, l *lease, fresh driver.Instant)
 	if err != nil {
 		return nil, mapped(err)
 	}
+	st.term.Store(b.term)
+	l.observeTerm(b.term)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.beat = b
 	return b, nil
-}
-
-// look reads the keys of locks, and returns the raft term of the answer.
-func (st *store) look(ctx context.Context, claims []*driver.Claim) (term uint64, err error) {
-	ops := []clientv3.Op{clientv3.OpGet(st.prefix, clientv3.WithCountOnly())} // any read will do if there is no lock
-	for i, c := range claims {
-		ops = append(ops[:i], clientv3.OpGet(c.Data.(*place).key, clientv3.WithKeysOnly()))
-	}
-	res, err := ask(ctx, st, new(copies), func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		return st.client.Txn(ctx).Then(ops...).Commit()
-	})
-	if err != nil {
-		return 0, mapped(err)
-	}
-	for i, c := range claims {
-		p, kvs := c.Data.(*place), res.Responses[i].GetResponseRange().Kvs
-		switch {
-		case len(kvs) == 0 || kvs[0].CreateRevision != p.rev:
-			c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
-		case kvs[0].ModRevision != p.got: // somebody else wrote to our key: see Revoke
-			c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrRevoked}
-		default:
-			c.Answer = driver.Answer{State: driver.Granted}
-		}
-	}
-	return res.Header.RaftTerm, nil
-}
-
-// renew renews each lease once, with all its locks.
-func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
-	on := func(c *driver.Claim) *lease { return c.Data.(*place).lock }
-	ttlclass.Each(claims, on, func(l *lease, claims []*driver.Claim) {
-		err := st.prove(ctx, l, claims)
-		if err == nil {
-			return
-		}
-		for _, c := range claims {
-			if c.Answer = (driver.Answer{Err: err}); errors.Is(err, driver.ErrSessionEnded) {
-				c.State = driver.Gone
-			}
-		}
-	})
 }
 
 // raiseBar changes the lease's bar. Requests that were sent earlier but arrive later then

@@ -35,7 +35,7 @@ func loginsAt(t *testing.T, e *testserver.Etcd) (n int) {
 // After a restart the tokens of all clients can be void at once. If each request
 // then logged in for itself, the server would do nothing else for seconds, and
 // nobody would get a lock.
-func TestLoginsAfterARestart(t *testing.T) {
+func TestLoginsAfterARestart_Long(t *testing.T) {
 	t.Parallel()
 	e := withUsers(t)
 	const lockers, names = 5, 4

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -20,10 +21,13 @@ import (
 // its key is attached to the lock's lease. Until then the key is attached to a lease that
 // ends soon, so that a waiter that died blocks nobody for long.
 //
-// After a grant only free changes a place. Renewals read lock, key and got at the same
-// time.
+// After a grant only free changes a place. Renewals read its key, revision and record at
+// the same time.
 type place struct {
 	queue, key string // every key of the queue begins with queue
+	id         string // the claim's, if key has another
+	reusable   bool   // every request that named key was answered: see keyCache
+	recycled   bool   // key may belong to a later claim
 	owner      string
 	others     int // see driver.Claim
 	ttl        time.Duration
@@ -63,7 +67,12 @@ func (p *place) mayExist() bool { return p.isUnsure() || p.rev != 0 || p.blind }
 
 func (st *store) newPlace(c *driver.Claim, l *lease) *place {
 	queue := st.queueOf(c.Name)
-	return &place{queue: queue, key: queue + c.ID, owner: c.Owner, others: c.Others, many: c.Others > 0, ttl: c.TTL, lock: l}
+	keyID, reusable := st.keys.get(queue, c.ID)
+	p := &place{queue: queue, key: queue + keyID, reusable: reusable, owner: c.Owner, others: c.Others, many: c.Others > 0, ttl: c.TTL, lock: l}
+	if keyID != c.ID {
+		p.id = c.ID
+	}
+	return p
 }
 
 // isOver reports whether a lease that the claim's key needs has ended.
@@ -107,13 +116,27 @@ func (p *place) leases() []*lease {
 	return []*lease{p.lock, p.wait}
 }
 
+// record returns the content of the key while it holds the lock under the lease l.
+func (p *place) record(l clientv3.LeaseID) record {
+	r := record{ttl: p.ttl, others: p.others, lease: l, id: p.id, owner: p.owner}
+	if slot.Is(p.others) {
+		r.mark = slot.Mark(p.slot)
+	}
+	return r
+}
+
+// holds reports whether the claim's key kv is as the holder wrote it.
+func (p *place) holds(kv *mvccpb.KeyValue) bool {
+	return string(kv.Value) == p.record(clientv3.LeaseID(kv.Lease)).String()
+}
+
 // put creates the key, or attaches it to another lease.
 func (p *place) put(l *lease) clientv3.Op {
-	mark := ""
-	if slot.Is(p.others) && l != p.wait {
-		mark = slot.Mark(p.slot)
+	r := p.record(l.id)
+	if l == p.wait {
+		r.lease, r.mark = p.lock.id, ""
 	}
-	return clientv3.OpPut(p.key, valueOf(p.ttl, p.others, mark, p.lock.id, p.owner), clientv3.WithLease(l.id))
+	return clientv3.OpPut(p.key, r.String(), clientv3.WithLease(l.id))
 }
 
 // get attaches the key to the lock's lease. For a slot it also reads the other slots at the
@@ -154,7 +177,7 @@ type part struct {
 // take takes the lock if no other claim is before this one. A claim without a place takes
 // it if there is no queue; otherwise it gets a place, if there is a lease for waiting
 // keys.
-func (p *place) take(st *store, sent *copies) part {
+func (p *place) take(st *store, sent *copies, willWait bool) part {
 	p.beat = p.lock.lastBeat()
 	if p.rev != 0 {
 		ifs := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(p.key), "=", max(p.rev, p.got))}
@@ -168,11 +191,14 @@ func (p *place) take(st *store, sent *copies) part {
 		return part{ifs, p.get(), p.reads(st)}
 	}
 	t := part{
-		ifs:       []clientv3.Cmp{st.notBarred(p.lock), clientv3.Compare(clientv3.LeaseValue(p.queue), "=", 0).WithRange(queueEnd(p.queue))},
-		then:      p.get(),
-		otherwise: p.reads(st),
+		ifs:  []clientv3.Cmp{st.notBarred(p.lock), clientv3.Compare(clientv3.LeaseValue(p.queue), "=", 0).WithRange(queueEnd(p.queue))},
+		then: p.get(),
 	}
 	p.late = append(p.late, sent)
+	if willWait && p.wait == nil { // if the lock is held, another request follows anyway
+		return t
+	}
+	t.otherwise = p.reads(st)
 	if p.wait != nil {
 		ifs := []clientv3.Cmp{st.notBarred(p.wait), clientv3.Compare(clientv3.CreateRevision(p.key), "=", 0)}
 		t.otherwise = append([]clientv3.Op{clientv3.OpTxn(ifs, []clientv3.Op{p.put(p.wait)}, nil)}, t.otherwise...)
@@ -180,11 +206,14 @@ func (p *place) take(st *store, sent *copies) part {
 	return t
 }
 
-// free deletes the key. No other claim ever has it. If the servers refuse that, the key ends
-// with its lease.
+// free deletes the key. If the servers refuse that, the key ends with its lease.
 func (p *place) free() part {
 	p.rest(false)
-	return part{then: []clientv3.Op{clientv3.OpDelete(p.key)}}
+	t := part{then: []clientv3.Op{clientv3.OpDelete(p.key)}}
+	if p.reusable = p.reusable && p.rev != 0; p.reusable { // a proxy may repeat the request when a later claim has the key
+		t.ifs = []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(p.key), "=", p.rev)}
+	}
+	return t
 }
 
 // view is the state of a queue as a transaction read it.
@@ -270,8 +299,12 @@ func (p *place) fits(v view) (fits bool, ahead string) {
 
 // taken handles the answer to take. It reports whether another transaction must follow at
 // once.
-func (p *place) taken(c *driver.Claim, res result, i int) (again bool) {
+func (p *place) taken(ctx context.Context, st *store, c *driver.Claim, res result, i int) (again bool) {
 	p.lock.renewed(p.beat, res.term)
+	if len(res.parts[i].Responses) == 0 {
+		p.queues = true
+		return true
+	}
 	if res.parts[i].Responses[0].GetResponsePut() != nil {
 		if p.rev == 0 {
 			p.rev = res.rev
@@ -299,7 +332,7 @@ func (p *place) taken(c *driver.Claim, res result, i int) (again bool) {
 	switch {
 	case v.own != nil && v.own.Lease == int64(p.lock.id): // an earlier copy of the request took the lock
 		p.rev, p.got = v.own.CreateRevision, v.own.ModRevision
-		if entryOf("", v.own).Lost { // and Break took it away since
+		if parseRecord(v.own).revoked { // and Break took it away since
 			c.Lost(driver.ErrRevoked)
 			p.grant(c)
 			return false
@@ -333,11 +366,12 @@ func (p *place) taken(c *driver.Claim, res result, i int) (again bool) {
 	if p.ahead = ahead; p.mayExist() {
 		c.State = driver.Queued
 	}
-	c.Holder, c.Left = holder(v.first.Value)
+	first := parseRecord(v.first)
+	c.Holder, c.Left = first.owner, first.ttl
 	if c.Again = lookEvery; v.first.CreateRevision != v.last.CreateRevision { // it is not the next
 		c.Again += time.Duration(v.keys) * lookShare
 	}
-	return false
+	return st.checkMinHold(ctx, c, v.before, res.term)
 }
 
 // leaseNotFound handles the error that a lease named in the request to take does not exist.
@@ -369,7 +403,7 @@ func (p *place) freed(c *driver.Claim, res result, i int) {
 		c.State, c.Again = driver.Held, lookEvery
 	}
 	// If several copies were sent, another one may have deleted the key.
-	if res.copies == 1 && res.parts[i].Responses[0].GetResponseDeleteRange().Deleted == 0 {
+	if r := res.parts[i]; res.copies == 1 && (!r.Succeeded || r.Responses[0].GetResponseDeleteRange().Deleted == 0) {
 		c.Err = driver.ErrTaken
 	}
 }
@@ -385,6 +419,9 @@ const (
 // grant sets the claim's answer: it has the lock.
 func (p *place) grant(c *driver.Claim) {
 	c.Answer = driver.Answer{State: driver.Granted, Token: p.rev, Slot: p.slot + 1, From: p.lock.since()}
+	if p.lock.outdated.Load() { // a shorter grant is renewed, and so moved, before Acquire returns
+		c.Left = p.ttl - time.Millisecond
+	}
 	p.rest(true)
 }
 

@@ -27,6 +27,7 @@ type pulseStream struct {
 	end    context.CancelFunc
 	began  driver.Instant
 	opened chan struct{} // closed when there is a stream, or an error
+	over   atomic.Bool   // not under mu, which a user's interceptor can block in Send
 
 	mu     sync.Mutex
 	stream pb.Lease_LeaseKeepAliveClient
@@ -53,6 +54,9 @@ func (st *store) keepAlive(ctx context.Context, l *lease) (*beat, error) {
 	// Wait longer than usual before the second copy: it opens a new stream, which is
 	// costly.
 	b, err := ask(ctx, st, &copies{least: min(l.ttl/8, time.Second)}, func(ctx context.Context) (*beat, error) {
+		if st.leases == nil {
+			return st.keepAliveOnce(ctx, l.id)
+		}
 		for {
 			s, fresh := st.stream(last.Load())
 			last.Store(s)
@@ -74,6 +78,26 @@ func (st *store) keepAlive(ctx context.Context, l *lease) (*beat, error) {
 	return b, nil
 }
 
+// keepAliveOnce is for an in-process client, on which a stream costs nothing.
+func (st *store) keepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*beat, error) {
+	sent := driver.Now()
+	res, err := st.client.KeepAliveOnce(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return &beat{sent: sent, term: res.RaftTerm, ttl: res.TTL}, nil
+}
+
+// reset ends the current stream.
+func (p *pulse) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.cur != nil {
+		p.cur.end()
+		p.cur = nil
+	}
+}
+
 var errNotRenewed = errors.New("a proxy answered the keep-alive, and did not renew the lease")
 
 // stream returns the current stream. It opens a new one if the current one has ended, or is
@@ -82,7 +106,7 @@ func (st *store) stream(silent *pulseStream) (s *pulseStream, fresh bool) {
 	st.pulse.mu.Lock()
 	defer st.pulse.mu.Unlock()
 	if cur := st.pulse.cur; cur != nil {
-		if (cur != silent || cur.isOpening()) && !cur.isOver() {
+		if (cur != silent || cur.isOpening()) && !cur.over.Load() {
 			return cur, false
 		}
 		time.AfterFunc(patience, cur.end) // it may still answer
@@ -103,16 +127,11 @@ func (s *pulseStream) isOpening() bool {
 	}
 }
 
-func (s *pulseStream) isOver() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.err != nil
-}
-
 // run opens the stream, and matches answers with requests until the stream ends.
 func (s *pulseStream) run(ctx context.Context, leases pb.LeaseClient) {
 	defer s.end()
 	stream, err := leases.LeaseKeepAlive(ctx)
+	s.over.Store(err != nil)
 	s.mu.Lock()
 	s.stream, s.err = stream, err
 	s.mu.Unlock()
@@ -123,6 +142,7 @@ func (s *pulseStream) run(ctx context.Context, leases pb.LeaseClient) {
 			err = s.answered(res)
 		}
 	}
+	s.over.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.err = clientv3.ContextError(ctx, err)

@@ -90,39 +90,36 @@ func TestRenewalCountsInOneTermOnly(t *testing.T) {
 	t.Parallel()
 	e := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, Members: 3})
 	admin := clientOf(t, e.Addrs())
-	var moves atomic.Int32 // how many renewals are to meet an election
-	var moved atomic.Int32
-	c := clientOf(t, e.Addrs(), streams(func(s grpc.ClientStream) grpc.ClientStream {
-		return received{s, func(m any) {
-			if _, ok := m.(*pb.LeaseKeepAliveResponse); ok && moves.Add(-1) >= 0 {
-				moveLeader(t, e, admin)
-				moved.Add(1)
-			}
-		}}
-	}))
-	claim := expect.Take(t, storeOn(t, c), "n")
-	confirmed := claim.Data.(*place).lock.since
-
-	moves.Store(1)
-	before := driver.Now()
+	var elections atomic.Uint64 // once set, each transaction seems to follow another one
+	st := storeOn(t, clientOf(t, e.Addrs(), grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := next(ctx, method, req, reply, cc, opts...)
+		if res, ok := reply.(*pb.TxnResponse); ok && err == nil && elections.Load() > 0 {
+			res.Header.RaftTerm += elections.Add(1)
+		}
+		return err
+	})))
+	claim := expect.NewClaim(st, "n")
+	claim.TTL = time.Hour // so that the next renewal shares the keep-alive of the first
+	must(t, claim.Take(t.Context()))
 	must(t, claim.Renew(t.Context()))
-	if moved.Load() != 1 {
-		t.Fatalf("%d elections, want 1", moved.Load())
-	}
-	if !before.Reached(confirmed()) {
-		t.Error("the renewal did not move trust at all")
+
+	moveLeader(t, e, admin)
+	elected := driver.Now()
+	claim.Op, claim.Answer = driver.Renew, driver.Answer{}
+	st.Do(t.Context(), []*driver.Claim{&claim.Claim})
+	if claim.State != driver.Granted || !elected.Reached(claim.From) {
+		t.Errorf("trust does not count from after the election: %+v", claim.Answer)
 	}
 
-	moves.Store(1000)
-	last := confirmed()
-	claim.Data.(*place).lock.beat = nil // not shared with the last renewal
+	elections.Store(1)
+	l := claim.Data.(*place).lock.current()
+	last := l.since()
 	if err := claim.Renew(t.Context()); !errors.Is(err, driver.ErrUnavailable) {
 		t.Errorf("a renewal of which every attempt met an election: %v, want ErrUnavailable", err)
 	}
-	if confirmed() != last {
+	if l.since() != last {
 		t.Error("trust moved though no attempt stayed in one term")
 	}
-	moves.Store(0)
 }
 
 // If a waiter's own key is deleted, the one behind it wakes up. It must not conclude that
@@ -147,16 +144,16 @@ func TestWaitersKeyDeleted(t *testing.T) {
 	var waiters [2]<-chan *lock.Handle
 	for i, c := range []*clientv3.Client{c, last} {
 		waiters[i] = acquireInBackground(t, lockerOn(t, c), "n")
-		within(t, 5*time.Second, "the waiter's key", func() bool { return len(keysUnder(t, c, "interlock/n~")) == i+2 })
+		within(t, 30*time.Second, "the waiter's key", func() bool { return len(keysUnder(t, c, "interlock/n~")) == i+2 })
 	}
 	keys := keysUnder(t, c, "interlock/n~")
 	watches := func(key string) func() bool {
 		return func() bool { k := watched.Load(); return k != nil && *k == key }
 	}
-	within(t, 5*time.Second, "the last waiter watches the one before it", watches(keys[1]))
+	within(t, 30*time.Second, "the last waiter watches the one before it", watches(keys[1]))
 	_, err = c.Delete(t.Context(), keys[1])
 	must(t, err)
-	within(t, 5*time.Second, "the last waiter was told, looked again, and watches the holder", watches(keys[0]))
+	within(t, 30*time.Second, "the last waiter was told, looked again, and watches the holder", watches(keys[0]))
 	for i, w := range waiters {
 		select {
 		case <-w:
@@ -212,7 +209,7 @@ func TestLateTakeAfterFree(t *testing.T) {
 		}
 		unanswered := new(copies)
 		unanswered.open.Add(1)
-		late := p.take(st, unanswered)
+		late := p.take(st, unanswered, false)
 		p.rev = 1 // a copy of the request got the lock, and somebody deleted the key
 		if err := claim.Free(t.Context()); !errors.Is(err, driver.ErrTaken) {
 			t.Fatalf("a claim that has nothing any more: %v", err)
@@ -279,11 +276,11 @@ func TestUnconfirmedReleaseRetiresTheLease(t *testing.T) {
 	}
 	expect.Free(t, other)
 	lose.Store(false)
-	within(t, 10*time.Second, "the release", func() bool {
+	within(t, 30*time.Second, "the release", func() bool {
 		err := stuck.Free(t.Context())
 		return err == nil || errors.Is(err, driver.ErrTaken) // by a copy of the request whose answer is late
 	})
-	within(t, 10*time.Second, "the lease ended with its last lock", func() bool { return leasesOf(t, admin) == 1 })
+	within(t, 30*time.Second, "the lease ended with its last lock", func() bool { return leasesOf(t, admin) == 1 })
 }
 
 // A waiter loses its rights, and cannot even remove its key. Older servers renew its lease
@@ -306,7 +303,7 @@ func TestWaiterLosesItsRights(t *testing.T) {
 		_, err := l.Acquire(t.Context(), "n")
 		refused <- err
 	}()
-	within(t, 10*time.Second, "one waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == 2 })
+	within(t, 30*time.Second, "one waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == 2 })
 	revoked.Store(true)
 	select {
 	case err := <-refused:

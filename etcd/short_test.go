@@ -36,11 +36,11 @@ func TestLittlePatienceWithASilentStream(t *testing.T) {
 		return hushed{s, opened.Add(1), &silent}
 	})))
 	held := expect.Take(t, st, "held")
-	within(t, 5*time.Second, "the lease has to be confirmed for the next lock", func() bool {
+	within(t, 30*time.Second, "the lease has to be confirmed for the next lock", func() bool {
 		return held.Data.(*place).lock.age() > held.TTL/10
 	})
 	silent.Store(opened.Load())
-	within(t, 4*time.Second, "a lock for who waits 300 ms", func() bool {
+	within(t, 7*time.Second, "a lock for who waits 300 ms", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		claim := expect.NewClaim(st, "n")

@@ -23,7 +23,7 @@ func TestSlotOfAnother(t *testing.T) {
 	}
 	lease, err := c.Grant(t.Context(), 60)
 	must(t, err)
-	_, err = c.Put(t.Context(), st.queueOf("n")+"01J6PJ2QKX5V7MZ4T3N6RABCDE", valueOf(time.Minute, 2, slot.Mark(0), lease.ID, "web-1:4711"), clientv3.WithLease(lease.ID))
+	_, err = c.Put(t.Context(), st.queueOf("n")+"01J6PJ2QKX5V7MZ4T3N6RABCDE", record{ttl: time.Minute, others: 2, mark: slot.Mark(0), lease: lease.ID, owner: "web-1:4711"}.String(), clientv3.WithLease(lease.ID))
 	must(t, err)
 	must(t, holder.Free(t.Context()))
 	must(t, next.Take(t.Context()))

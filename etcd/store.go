@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +21,7 @@ import (
 
 type store struct {
 	client  *clientv3.Client
-	leases  pb.LeaseClient // for calls that the client does not offer
+	leases  pb.LeaseClient // for calls that the client does not offer; nil for an in-process client
 	servers []string       // endpoints of a client that the store owns; nil for a user's client
 	prefix  string
 	least   time.Duration // the servers' shortest lease
@@ -28,6 +29,8 @@ type store struct {
 	places  *leases               // leases of waiting keys
 	waited  atomic.Pointer[lease] // the last of them
 
+	term    atomic.Uint64 // the raft term of the last answer
+	keys    keyCache
 	pace    pace
 	pulse   pulse
 	watches watches
@@ -38,6 +41,10 @@ type store struct {
 	bg     behind.Group
 }
 
+// maxBatch is how many claims share a transaction. It may have 128 operations, and each claim
+// needs several.
+const maxBatch = 60
+
 // Traits implements [driver.Store].
 func (st *store) Traits() driver.Traits {
 	return driver.Traits{
@@ -47,8 +54,8 @@ func (st *store) Traits() driver.Traits {
 			Survives: driver.FaultRestart | driver.FaultServer | driver.FaultPartition | driver.FaultClock,
 		},
 		Slack: slack,
-		Batch: 60, // a transaction may have 128 operations, and each claim needs several
-		Calls: 1,  // requests that come meanwhile wait for the servers' disks anyway
+		Batch: maxBatch,
+		Calls: 1, // requests that come meanwhile wait for the servers' disks anyway
 	}
 }
 
@@ -63,7 +70,7 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 		st.renew(ctx, claims)
 		return
 	}
-	defer forget(claims)
+	defer st.forget(claims)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for range 10 { // claims for slots that come at once may need several
@@ -73,7 +80,7 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 			case c.Op == driver.Take && hasEnded(c):
 				ended = append(ended, c)
 			case c.Op == driver.Take && !st.readyToTake(ctx, c):
-			case c.Data == nil:
+			case c.Data == nil || c.Data.(*place).recycled:
 				c.State = driver.Gone
 			case c.Op == driver.Free && c.Keep > 0:
 				wg.Go(func() { st.keepOut(ctx, c) })
@@ -95,9 +102,13 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 }
 
 // forget drops the places of claims that have nothing at the servers, now or later.
-func forget(claims []*driver.Claim) {
+func (st *store) forget(claims []*driver.Claim) {
 	for _, c := range claims {
 		if p, ok := c.Data.(*place); ok && (c.State == driver.Gone || c.State == driver.Held && c.Op == driver.Take) {
+			if p.reusable && !p.recycled {
+				p.recycled = true
+				st.keys.put(p.queue, strings.Clone(p.key[len(p.queue):]))
+			}
 			p.leave()
 			c.Data = nil
 		}
@@ -171,33 +182,6 @@ func (st *store) freeNow(ctx context.Context, claims ...*driver.Claim) {
 
 var errEnded = fmt.Errorf("%w: the waiter's lease has ended", driver.ErrUnavailable)
 
-// keepOut moves the claim's key to a lease of its own, which keeps others out for c.Keep. If
-// the key has gone, or Break has changed it, keepOut frees the claim.
-func (st *store) keepOut(ctx context.Context, c *driver.Claim) {
-	p := c.Data.(*place)
-	l, err := st.grant(ctx, max((c.Keep+time.Second-1).Truncate(time.Second), st.least))
-	if err != nil {
-		c.Answer = driver.Answer{Err: err}
-		return
-	}
-	l.end() // nobody renews it
-	put := p.put(l)
-	res, err := st.txn(ctx, new(copies), part{
-		ifs:  []clientv3.Cmp{clientv3.Compare(clientv3.Value(p.key), "=", string(put.ValueBytes()))},
-		then: []clientv3.Op{put},
-	})
-	switch {
-	case err != nil:
-		c.Answer = driver.Answer{Err: mapped(err)}
-	case !res.parts[0].Succeeded:
-		st.revoke(l)
-		st.freeNow(ctx, c)
-	default:
-		c.Answer = driver.Answer{State: driver.Granted, Left: l.ttl}
-		p.leave()
-	}
-}
-
 // enter returns a lease that was confirmed a moment ago, and adds a lock to it.
 func (st *store) enter(ctx context.Context, ttl time.Duration) (*lease, error) {
 	if ttl%time.Second != 0 {
@@ -216,12 +200,17 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 	parts := make([]part, len(claims))
 	for i, c := range claims {
 		if p := c.Data.(*place); c.Op == driver.Take {
-			parts[i] = p.take(st, sent)
+			parts[i] = p.take(st, sent, c.Queue)
 		} else {
 			parts[i] = p.free()
 		}
 	}
 	res, err := st.txn(ctx, sent, parts...)
+	if err != nil || res.copies > 1 {
+		for _, c := range claims {
+			c.Data.(*place).reusable = false
+		}
+	}
 	gone := errors.Is(err, rpctypes.ErrLeaseNotFound)
 	if refused(err) { // nothing was done, perhaps because of a single claim or lease
 		cause := func(c *driver.Claim) any { return c }
@@ -242,7 +231,7 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 			p.failed(c, mapped(err))
 		case c.Op == driver.Free:
 			p.freed(c, res, i)
-		case p.taken(c, res, i):
+		case p.taken(ctx, st, c, res, i):
 			again = append(again, c)
 		}
 	}
@@ -331,6 +320,7 @@ func (st *store) txn(ctx context.Context, sent *copies, parts ...part) (result, 
 	if err != nil {
 		return result{}, err
 	}
+	st.term.Store(res.Header.RaftTerm)
 	r := result{rev: res.Header.Revision, term: res.Header.RaftTerm, copies: int(sent.sent.Load())}
 	if len(parts) == 1 {
 		r.parts = []*pb.TxnResponse{(*pb.TxnResponse)(res)}

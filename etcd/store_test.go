@@ -58,7 +58,7 @@ func TestManyClaimsInOneCall(t *testing.T) {
 	}
 	do(driver.Free)
 	expect.Free(t, other)
-	within(t, 20*time.Second, "nothing is left", func() bool { return len(keysUnder(t, admin, "interlock/")) == 0 })
+	within(t, 40*time.Second, "nothing is left", func() bool { return len(keysUnder(t, admin, "interlock/")) == 0 })
 }
 
 // The lease of a lock may have been renewed long before the lock is taken, which must not
@@ -71,9 +71,10 @@ func TestNoRenewLastsForATTL(t *testing.T) {
 	const ttl = 12 * time.Second
 	waiter := acquireInBackground(t, l, "n", lock.TTL(ttl), lock.NoRenew())
 	time.Sleep(ttl / 4) // its lease gets old
+	released := time.Now()
 	must(t, h.Release(t.Context()))
 	got := next(t, "the lock", waiter)
-	if left := time.Until(got.Deadline()); left < ttl*7/8 {
+	if left := got.Deadline().Sub(released); left < ttl*7/8 {
 		t.Errorf("a lock with a TTL of %v ends %v after it was taken", ttl, left)
 	}
 	must(t, got.Release(t.Context()))

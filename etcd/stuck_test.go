@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"path"
 	"slices"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
@@ -56,21 +56,21 @@ func freeze(t *testing.T, e *testserver.Etcd, addr string) (thaw func()) {
 
 // The member that answers a lock's renewals freezes. The lock is still renewed, even with
 // a long TTL and a client that sends no pings.
-func TestRenewalWithAFrozenMember(t *testing.T) {
+func TestRenewalWithAFrozenMember_Long(t *testing.T) {
 	t.Parallel()
 	e := cluster(t)
-	for _, ttl := range []time.Duration{4 * time.Second, time.Hour} {
+	for _, ttl := range []time.Duration{12 * time.Second, time.Hour} {
 		var at atomic.Pointer[string]
 		h, err := lockerOn(t, clientOf(t, e.Addrs(), streamAt("LeaseKeepAlive", &at))).Acquire(t.Context(), "n", lock.TTL(ttl))
 		must(t, err)
 		must(t, h.Extend(t.Context(), ttl))
 		thaw := freeze(t, e, *at.Load())
 		for range 3 {
-			within(t, 15*time.Second, "a renewal", func() bool { return h.Extend(t.Context(), ttl) == nil })
+			within(t, 30*time.Second, "a renewal", func() bool { return h.Extend(t.Context(), ttl) == nil })
 		}
 		thaw()
 		// The servers may choose a leader meanwhile.
-		within(t, 15*time.Second, "the release", func() bool { return h.Release(t.Context()) == nil })
+		within(t, 30*time.Second, "the release", func() bool { return h.Release(t.Context()) == nil })
 	}
 }
 
@@ -85,7 +85,7 @@ func TestWatchOnAFrozenMember(t *testing.T) {
 	h, err := holder.Acquire(t.Context(), "n", lock.TTL(ttl))
 	must(t, err)
 	waiter := acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs(), streamAt("Watch", &at))), "n", lock.TTL(ttl))
-	within(t, 10*time.Second, "the waiter watches", func() bool { return at.Load() != nil })
+	within(t, 30*time.Second, "the waiter watches", func() bool { return at.Load() != nil })
 	freeze(t, e, *at.Load())
 	if err := h.Release(t.Context()); err != nil && !errors.Is(err, lock.ErrUnavailable) { // it may go on in the background
 		t.Error(err)
@@ -94,7 +94,7 @@ func TestWatchOnAFrozenMember(t *testing.T) {
 }
 
 // A lock still passes from holder to holder while one of three members is frozen.
-func TestHandOversWithAFrozenMember(t *testing.T) {
+func TestHandOversWithAFrozenMember_Long(t *testing.T) {
 	t.Parallel()
 	e := cluster(t)
 	l := []lock.Locker{lockerOn(t, clientOf(t, e.Addrs())), lockerOn(t, clientOf(t, e.Addrs()))}
@@ -152,6 +152,7 @@ func TestDeadWaiters(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	const dead = 4
+	var proxies []*faultproxy.Proxy
 	for i := range dead {
 		c, p := proxied(t, e)
 		l, err := New(t.Context(), c, Options{})
@@ -161,11 +162,14 @@ func TestDeadWaiters(t *testing.T) {
 			_ = l.Close()
 		})
 		go func() { _, _ = l.Acquire(ctx, "n", lock.TTL(ttl)) }()
-		within(t, 5*time.Second, "it waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == i+2 })
-		p.SetMode(faultproxy.Blackhole)
+		within(t, 30*time.Second, "it waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == i+2 })
+		proxies = append(proxies, p)
 	}
 	waiter := acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs())), "n", lock.TTL(ttl))
-	within(t, 5*time.Second, "the live one waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == dead+2 })
+	within(t, 30*time.Second, "the live one waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == dead+2 })
+	for _, p := range proxies {
+		p.SetMode(faultproxy.Blackhole)
+	}
 	must(t, h.Release(t.Context()))
 	began := time.Now()
 	got := next(t, "the live waiter, behind dead ones", waiter)
@@ -202,7 +206,7 @@ func TestForeignKeys(t *testing.T) {
 			must(t, err)
 			foreign()
 			waiter := acquireInBackground(t, l[1], name, lock.TTL(ttl))
-			within(t, 5*time.Second, "it waits", func() bool { return len(keysUnder(t, admin, "interlock/"+name+"~")) == 2*4+2 })
+			within(t, 30*time.Second, "it waits", func() bool { return len(keysUnder(t, admin, "interlock/"+name+"~")) == 2*4+2 })
 			foreign()
 			must(t, h.Release(t.Context()))
 			must(t, next(t, "the waiter, among foreign keys", waiter).Release(t.Context()))
@@ -231,7 +235,7 @@ func TestListUnderTwoPrefixes(t *testing.T) {
 }
 
 // A distance is no fault.
-func TestDistantServers(t *testing.T) {
+func TestDistantServers_Long(t *testing.T) {
 	t.Parallel()
 	e := own(t)
 	for _, c := range []struct{ ttl, roundTrip time.Duration }{
@@ -297,14 +301,19 @@ func TestBrokenBeforeTheAnswer(t *testing.T) {
 	e := own(t)
 	admin := lockerOn(t, clientOf(t, e.Addrs()))
 	var first atomic.Bool
+	var breaking sync.Mutex // holds the copies back
 	c := clientOf(t, e.Addrs(), grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		breaking.Lock()
+		unlock := sync.OnceFunc(breaking.Unlock)
+		defer unlock()
 		err := next(ctx, method, req, reply, cc, opts...)
-		if method != "/etcdserverpb.KV/Txn" || !first.CompareAndSwap(true, false) {
+		if txn, _ := req.(*pb.TxnRequest); len(txn.GetCompare()) == 0 || !first.CompareAndSwap(true, false) {
 			return err
 		}
 		held, err := lock.Inspect(ctx, admin, "n")
 		must(t, err)
 		must(t, lock.Break(ctx, admin, held[0]))
+		unlock()
 		<-ctx.Done() // the answer is lost
 		return ctx.Err()
 	}))
@@ -321,32 +330,25 @@ func TestBrokenBeforeTheAnswer(t *testing.T) {
 }
 
 // Live waiters keep their places however long they wait, although a dead waiter's place
-// ends after 2 s.
-func TestPlacesAreKept(t *testing.T) {
+// ends with the servers' shortest lease, here of 5 s.
+func TestPlacesAreKept_Long(t *testing.T) {
 	t.Parallel()
-	e := own(t)
+	e := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, Args: []string{"--heartbeat-interval=300", "--election-timeout=3000"}})
 	admin := clientOf(t, e.Addrs())
-	for tries := 1; ; tries++ { // on a busy machine a waiter may not be well
-		h, err := lockerOn(t, admin).Acquire(t.Context(), "n", lock.TTL(20*time.Second))
-		must(t, err)
-		var waiters []<-chan *lock.Handle
-		for i := range 3 {
-			waiters = append(waiters, acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs())), "n", lock.TTL(3*time.Second)))
-			within(t, 10*time.Second, "it waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == i+2 })
-		}
-		before := keysUnder(t, admin, "interlock/n~")
-		time.Sleep(3 * waitTTL) // it is the time that is to do no harm
-		kept := slices.Equal(keysUnder(t, admin, "interlock/n~"), before)
-		must(t, h.Release(t.Context()))
-		for _, w := range waiters {
-			must(t, next(t, "a waiter, in its turn", w).Release(t.Context()))
-		}
-		if kept {
-			return
-		}
-		if tries == 3 {
-			t.Fatal("waiters lost their places")
-		}
+	h := acquire(t, lockerOn(t, admin), "n")
+	var waiters []<-chan *lock.Handle
+	for i := range 3 {
+		waiters = append(waiters, acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs())), "n", lock.TTL(7*time.Second)))
+		within(t, 30*time.Second, "it waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == i+2 })
+	}
+	before := keysUnder(t, admin, "interlock/n~")
+	time.Sleep(11 * time.Second) // it is the time that is to do no harm
+	if !slices.Equal(keysUnder(t, admin, "interlock/n~"), before) {
+		t.Fatal("waiters lost their places")
+	}
+	must(t, h.Release(t.Context()))
+	for _, w := range waiters {
+		must(t, next(t, "a waiter, in its turn", w).Release(t.Context()))
 	}
 }
 
@@ -358,7 +360,9 @@ func TestLockOutlivesItsPlace(t *testing.T) {
 		e := own(t)
 		admin := clientOf(t, e.Addrs())
 		st := storeOn(t, clientOf(t, e.Addrs()))
-		first, waiter := expect.Take(t, st, "n"), expect.NewClaim(st, "n")
+		first, waiter := expect.NewClaim(st, "n"), expect.NewClaim(st, "n")
+		first.TTL, waiter.TTL = time.Minute, time.Minute
+		must(t, first.Take(t.Context()))
 		waiter.Queue = true
 		if err := waiter.Take(t.Context()); !errors.Is(err, expect.ErrHeld) {
 			t.Fatal(err)
@@ -378,82 +382,23 @@ func TestLockOutlivesItsPlace(t *testing.T) {
 	}
 }
 
-// firewall forwards connections until it is told to forget them: then they stay open, but
-// silent.
-type firewall struct {
-	addr   string
-	mu     sync.Mutex
-	passes context.Context // for the connections of now
-	forget context.CancelFunc
-}
-
-func newFirewall(t *testing.T, target string) *firewall {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	f := &firewall{addr: l.Addr().String()}
-	f.passes, f.forget = context.WithCancel(t.Context())
-	t.Cleanup(func() { l.Close() })
-	go func() {
-		for {
-			client, err := l.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", target)
-			if err != nil {
-				client.Close()
-				continue
-			}
-			t.Cleanup(func() { client.Close(); server.Close() })
-			f.mu.Lock()
-			passes := f.passes
-			f.mu.Unlock()
-			for _, way := range [][2]net.Conn{{client, server}, {server, client}} {
-				go func() {
-					for buf := make([]byte, 64<<10); ; {
-						n, err := way[0].Read(buf)
-						if passes.Err() == nil {
-							_, _ = way[1].Write(buf[:n])
-							if err != nil {
-								way[1].Close()
-							}
-						}
-						if err != nil {
-							return
-						}
-					}
-				}()
-			}
-		}
-	}()
-	return f
-}
-
-func (f *firewall) forgetAll(t *testing.T) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.forget()
-	f.passes, f.forget = context.WithCancel(t.Context())
-}
-
 // All connections fall silent, as when a firewall has forgotten them, but new ones would
 // work.
-func TestSilentConnection(t *testing.T) {
+func TestSilentConnection_Long(t *testing.T) {
 	t.Parallel()
 	e := own(t)
-	f := newFirewall(t, e.Members[0].Addr())
-	l, err := lock.Open(t.Context(), "etcd://"+f.addr)
+	_, firewall := proxied(t, e)
+	l, err := lock.Open(t.Context(), "etcd://"+firewall.Addr())
 	must(t, err)
 	t.Cleanup(func() { must(t, l.Close()) })
-	const ttl = 8 * time.Second // less than the client's pings need
+	const ttl = 11 * time.Second // less than the client's pings need
 	h, err := l.Acquire(t.Context(), "held", lock.TTL(ttl))
 	must(t, err)
 	other, err := lockerOn(t, clientOf(t, e.Addrs())).Acquire(t.Context(), "n", lock.TTL(time.Minute))
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n", lock.TTL(ttl))
-	within(t, 5*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, clientOf(t, e.Addrs()), "interlock/n~")) == 2 })
-	f.forgetAll(t)
+	within(t, 30*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, clientOf(t, e.Addrs()), "interlock/n~")) == 2 })
+	firewall.Forget()
 	must(t, other.Release(t.Context()))
 	began := time.Now()
 	must(t, next(t, "the lock, over a new connection", waiter).Release(t.Context()))

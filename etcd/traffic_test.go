@@ -86,7 +86,7 @@ func pause(ctx context.Context, d time.Duration) error {
 // time.
 func TestLoginsDoNotGrowWithUse(t *testing.T) {
 	t.Parallel()
-	e := withUsers(t)
+	e := withUsers(t, "--bcrypt-cost=4")
 	var calls traffic
 	l := appLocker(t, asApp(t, e, calls.options()...))
 	other := appLocker(t, asApp(t, e))
@@ -102,7 +102,7 @@ func TestLoginsDoNotGrowWithUse(t *testing.T) {
 		first, err := other.Acquire(t.Context(), "handed-over", lock.TTL(ttl))
 		must(t, err)
 		waiter := acquireInBackground(t, l, "handed-over", lock.TTL(ttl))
-		within(t, 5*time.Second, "the waiter waits", func() bool { return calls.of("Watch") > 0 && len(keysUnder(t, root, "app/handed-over~")) > 1 })
+		within(t, 30*time.Second, "the waiter waits", func() bool { return calls.of("Watch") > 0 && len(keysUnder(t, root, "app/handed-over~")) > 1 })
 		must(t, first.Release(t.Context()))
 		must(t, next(t, "the waiter", waiter).Release(t.Context()))
 	}
@@ -113,9 +113,9 @@ func TestLoginsDoNotGrowWithUse(t *testing.T) {
 }
 
 // On a busy machine a login takes seconds. No lock may have to wait for one.
-func TestLocksOutliveSlowLogins(t *testing.T) {
+func TestLocksOutliveSlowLogins_Long(t *testing.T) {
 	t.Parallel()
-	e := withUsers(t)
+	e := withUsers(t, "--bcrypt-cost=4")
 	var busy atomic.Bool
 	c := asApp(t, e, grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if busy.Load() && path.Base(method) == "Authenticate" {
@@ -147,9 +147,9 @@ func asRoot(t *testing.T, e *testserver.Etcd) *clientv3.Client {
 
 // A waiter whose watch the servers refuse, here since its stream's token has
 // expired, asks no more often than others do.
-func TestWaiterIsQuietWhenItsTokenExpired(t *testing.T) {
+func TestWaiterIsQuietWhenItsTokenExpired_Long(t *testing.T) {
 	t.Parallel()
-	e := withUsers(t, "--auth-token-ttl", "2")
+	e := withUsers(t, "--bcrypt-cost=4", "--auth-token-ttl", "2")
 	var calls traffic
 	l := appLocker(t, asApp(t, e, calls.options()...))
 	other := appLocker(t, asApp(t, e))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 	"github.com/interlock-go/lock/internal/percent"
 	"github.com/interlock-go/lock/internal/urltls"
 )
@@ -27,8 +28,12 @@ func init() { driver.Register(open, "etcd", "etcds") }
 type Options struct {
 	// Prefix is the first part of each key, before a slash; "interlock" if empty.
 	// Letters, digits and -_.:@+=,/ in any order, at most 128 bytes. Lockers
-	// exclude each other only under the same Prefix.
+	// exclude each other only under the same Prefix. Slashes at its ends are dropped.
 	Prefix string
+
+	// LeadingSlash puts a slash before the Prefix, for a user with rights on a range such as
+	// /team/. Lockers with and without it do not exclude each other.
+	LeadingSlash bool
 }
 
 const (
@@ -57,15 +62,24 @@ func (o *Options) check() error {
 // A nil client and bad Options are [lock.ErrInvalid]; servers that do not answer
 // are [lock.ErrUnavailable].
 func New(ctx context.Context, client *clientv3.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	st, err := newStore(ctx, client, o, nil)
+	st, err := NewBackend(ctx, client, o)
 	if err != nil {
-		return nil, fmt.Errorf("etcd: %w", err)
+		return nil, err
 	}
 	l, err := lock.New(st, opts...)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
 	return l, nil
+}
+
+// NewBackend returns the store that [New] uses, to be wrapped or passed to [lock.New].
+func NewBackend(ctx context.Context, client *clientv3.Client, o Options) (driver.Store, error) {
+	st, err := newStore(ctx, client, o, nil)
+	if err != nil {
+		return nil, fmt.Errorf("etcd: %w", err)
+	}
+	return st, nil
 }
 
 // newStore returns a store that uses client. If servers is not nil the store owns the
@@ -80,24 +94,59 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, servers [
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	if client.ActiveConnection() == nil {
+	if client.KV == nil || client.Lease == nil || client.Watcher == nil {
 		return nil, fmt.Errorf("%w: a client without a connection", lock.ErrInvalid)
 	}
-	st := &store{client: client, leases: pb.NewLeaseClient(client.ActiveConnection()), servers: servers, prefix: strings.Trim(o.Prefix, "/") + "/"}
+	st := &store{client: client, least: waitTTL, servers: servers, prefix: strings.Trim(o.Prefix, "/") + "/"}
+	if o.LeadingSlash && st.prefix != "/" {
+		st.prefix = "/" + st.prefix
+	}
+	if conn := client.ActiveConnection(); conn != nil {
+		st.leases = pb.NewLeaseClient(conn)
+	}
 	st.locks, st.places = st.pool(maxClasses), st.pool(1)
 	st.life, st.end = context.WithCancel(context.Background())
+	start := st.start
+	if servers != nil && checkup.IsReadOnly(ctx) {
+		start = st.ping
+	}
+	if err := start(ctx); err != nil {
+		go st.Close() //nolint:errcheck // it waits for the end of what was granted
+		return nil, err
+	}
+	return st, nil
+}
+
+// ping checks that a member answers, even without a quorum. Unlike the client's own calls it
+// fails as soon as no connection can be made, with the cause.
+func (st *store) ping(ctx context.Context) error {
+	_, err := ask(ctx, st, new(copies), func(ctx context.Context) (*pb.RangeResponse, error) {
+		res, err := pb.NewKVClient(st.client.ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte(st.prefix), Serializable: true})
+		return res, clientv3.ContextError(ctx, err)
+	})
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil
+	}
+	return mapped(err)
+}
+
+// start finds the servers' shortest lease, and prepares for renewals.
+func (st *store) start(ctx context.Context) error {
 	// If the TTL is too short for the servers, they grant a longer lease, and say so.
 	first, err := st.places.Enter(ctx, waitTTL)
 	for tries := 1; errors.Is(err, rpctypes.ErrLeaseNotFound) && tries < 3; tries++ { // it expired before the answer came
 		first, err = st.places.Enter(ctx, waitTTL)
 	}
-	if err != nil {
-		go st.Close() //nolint:errcheck // it waits for the end of what was granted
-		return nil, err
+	if err == nil {
+		st.least = first.ttl
+		st.places.Leave(first)
+		st.waited.Store(first)
+	} else if !errors.Is(err, rpctypes.ErrNoSpace) { // Acquire waits for space, and checks its TTL then
+		return err
 	}
-	st.least = first.ttl
-	st.places.Leave(first)
-	st.waited.Store(first)
+	if st.leases == nil {
+		return nil
+	}
 	// Open the stream for renewals now: the first renewal cannot wait for it.
 	s, _ := st.stream(nil)
 	select {
@@ -105,7 +154,7 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, servers [
 	case <-ctx.Done():
 	case <-time.After(patience):
 	}
-	return st, nil
+	return nil
 }
 
 // waitTTL is how long a place in a queue outlives its claim's process, if the servers grant
@@ -121,6 +170,18 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
+	names := newDialer(config.Endpoints)
+	if len(names) > 0 {
+		config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(names.dial))
+	}
+	if len(names) == len(config.Endpoints) {
+		if err := names.resolveAny(ctx); err != nil {
+			return nil, fmt.Errorf("%s: %w", strings.Join(config.Endpoints, ","), mapped(err))
+		}
+	}
+	enter := &logins{config: config}
+	enter.config.Username, enter.config.Password = "", ""
+	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithChainUnaryInterceptor(enter.share))
 	client, err := connect(ctx, config)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", strings.Join(config.Endpoints, ","), mapped(err))
@@ -128,6 +189,9 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	st, err := newStore(ctx, client, o, config.Endpoints)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", strings.Join(config.Endpoints, ","), err)
+	}
+	for _, h := range names {
+		st.bg.Go(func() { st.followMoves(h) })
 	}
 	return st, nil
 }
@@ -151,10 +215,8 @@ func parse(u *driver.URL) (clientv3.Config, Options) {
 			grpc.WithIdleTimeout(0), // see connect
 		},
 	}
-	enter := &logins{config: config}
 	config.Username = u.User
 	config.Password, _ = u.Password()
-	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithChainUnaryInterceptor(enter.share))
 	switch {
 	case len(u.Hosts) == 0:
 		u.Mistake("no host (as in: %s://localhost:2379)", u.Scheme)
@@ -163,7 +225,7 @@ func parse(u *driver.URL) (clientv3.Config, Options) {
 	case u.User == "" && config.Password != "":
 		u.Mistake("a password without a user (as in: %s://user:password@host)", u.Scheme)
 	}
-	o := Options{Prefix: u.Path}
+	o := Options{Prefix: u.Path, LeadingSlash: u.Bool("leading_slash", false)}
 	if err := o.check(); err != nil {
 		u.Mistake("%s", strings.TrimPrefix(err.Error(), lock.ErrInvalid.Error()+": "))
 	}

@@ -44,7 +44,7 @@ func login(e *testserver.Etcd, user, password, rest string) string {
 
 func TestUsers(t *testing.T) {
 	t.Parallel()
-	e := withUsers(t)
+	e := withUsers(t, "--bcrypt-cost=4")
 	escaped := strings.ReplaceAll(url.QueryEscape(hard), "+", "%20")
 	good := "etcd://app:" + escaped + "@" + e.Members[0].Addr() + "/app"
 	l, err := lock.Open(t.Context(), good)
@@ -73,9 +73,9 @@ func TestUsers(t *testing.T) {
 }
 
 // A token of authentication that expired, as simple ones do, is renewed.
-func TestAuthTokenExpires(t *testing.T) {
+func TestAuthTokenExpires_Long(t *testing.T) {
 	t.Parallel()
-	e := withUsers(t, "--auth-token-ttl", "1")
+	e := withUsers(t, "--bcrypt-cost=4", "--auth-token-ttl", "1")
 	c, err := clientv3.New(clientv3.Config{Endpoints: e.Addrs(), Username: "app", Password: hard, Logger: zap.NewNop()})
 	must(t, err)
 	t.Cleanup(func() { _ = c.Close() })

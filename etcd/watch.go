@@ -89,6 +89,16 @@ func (ws *watches) fail(s *watchStream) {
 	ws.pause = min(max(2*ws.pause, time.Second/4), 8*time.Second)
 }
 
+// reset ends the current stream.
+func (ws *watches) reset() {
+	ws.mu.Lock()
+	s := ws.cur
+	ws.mu.Unlock()
+	if s != nil {
+		ws.fail(s)
+	}
+}
+
 // slow returns after what time a silent stream has failed. The time is longer if a new
 // stream needs a login, which would slow busy servers down further.
 func (ws *watches) slow(st *store) time.Duration {

@@ -1,0 +1,198 @@
+package etcd
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
+)
+
+func openURL(t *testing.T, url string) lock.Locker {
+	t.Helper()
+	l, err := lock.Open(t.Context(), url)
+	must(t, err)
+	t.Cleanup(func() { must(t, l.Close()) })
+	return l
+}
+
+// The client has a namespace and, like that of an embedded etcd, no connection of its own.
+func TestWrappedClient(t *testing.T) {
+	t.Parallel()
+	inner := clientOf(t, own(t).Addrs())
+	c := clientv3.NewCtxClient(context.Background())
+	c.KV, c.Lease, c.Watcher = namespace.NewKV(inner, "ns/"), namespace.NewLease(inner, "ns/"), namespace.NewWatcher(inner, "ns/")
+	h := acquire(t, lockerOn(t, c), "n")
+	waiter := acquireInBackground(t, lockerOn(t, c), "n")
+	within(t, 30*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, inner, "ns/interlock/n~")) == 2 })
+	must(t, h.Confirm(t.Context()))
+	if len(waiter) > 0 {
+		t.Fatal("two holders")
+	}
+	must(t, h.Release(t.Context()))
+	must(t, next(t, "the waiter", waiter).Release(t.Context()))
+}
+
+func TestInterceptorHangsInOneKeepAlive(t *testing.T) {
+	t.Parallel()
+	var hung atomic.Bool
+	c := clientOf(t, own(t).Addrs(), streams(func(s grpc.ClientStream) grpc.ClientStream {
+		return sending{s, func(any) {
+			if !hung.Swap(true) {
+				<-t.Context().Done()
+			}
+		}}
+	}))
+	h := acquire(t, lockerOn(t, c), "n")
+	within(t, 20*time.Second, "a renewal", func() bool { return h.Confirm(t.Context()) == nil })
+}
+
+func TestFirstCallAfterIdleDisconnect(t *testing.T) {
+	t.Parallel()
+	e := own(t)
+	_, proxy := proxied(t, e)
+	l := openURL(t, "etcd://"+proxy.Addr())
+	proxy.Cut()
+	_, err := l.TryAcquire(t.Context(), "closed")
+	must(t, err)
+
+	// A NAT resets the connection only when it is used again.
+	var reset atomic.Bool
+	l = lockerOn(t, clientOf(t, e.Addrs(), grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if reset.Swap(false) {
+			return status.Error(codes.Unavailable, "connection reset by peer")
+		}
+		return next(ctx, method, req, reply, cc, opts...)
+	})))
+	reset.Store(true)
+	_, err = l.TryAcquire(t.Context(), "reset")
+	must(t, err)
+}
+
+// zone maps the first label of a host name to its dnsRecord. No query leaves the process.
+var zone sync.Map
+
+type dnsRecord struct {
+	delay time.Duration
+	addrs []string
+}
+
+func init() {
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		go answerDNS(server)
+		return noDeadline{client}, nil
+	}}
+}
+
+// noDeadline makes a look-up independent of the timeout in resolv.conf.
+type noDeadline struct{ net.Conn }
+
+func (noDeadline) SetDeadline(time.Time) error { return nil }
+
+func answerDNS(conn net.Conn) {
+	defer conn.Close()
+	var size uint16
+	binary.Read(conn, binary.BigEndian, &size)
+	query := make([]byte, size)
+	if _, err := io.ReadFull(conn, query); err != nil || size == 0 {
+		return
+	}
+	const header, typeA = 12, 1
+	end := header
+	for query[end] != 0 {
+		end += 1 + int(query[end])
+	}
+	reply := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[header:end+5]...)
+	if r, ok := zone.Load(string(query[header+1:][:query[header]])); ok && query[end+2] == typeA {
+		time.Sleep(r.(dnsRecord).delay)
+		for _, addr := range r.(dnsRecord).addrs {
+			reply[7]++ // the number of answers
+			reply = append(append(reply, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4), netip.MustParseAddr(addr).AsSlice()...)
+		}
+	}
+	conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(reply))), reply...))
+}
+
+// twoAddresses returns proxies at 127.0.0.2 and 127.0.0.3, and the port of both.
+func twoAddresses(t *testing.T, first, second string) (a, b *faultproxy.Proxy, port string) {
+	t.Helper()
+	a, err := faultproxy.Listen("127.0.0.2:0", first)
+	must(t, err)
+	t.Cleanup(a.Close)
+	_, port, _ = net.SplitHostPort(a.Addr())
+	b, err = faultproxy.Listen("127.0.0.3:"+port, second)
+	must(t, err)
+	t.Cleanup(b.Close)
+	return a, b, port
+}
+
+// Look-ups take over 5 s, as when the first nameserver is down.
+func TestSlowLookup(t *testing.T) {
+	t.Parallel()
+	_, proxy := proxied(t, own(t))
+	_, port, _ := net.SplitHostPort(proxy.Addr())
+	zone.Store("slow", dnsRecord{5500 * time.Millisecond, []string{"127.0.0.1"}})
+	l := openURL(t, "etcd://slow.test:"+port)
+	proxy.Cut()
+	_, err := l.TryAcquire(t.Context(), "n")
+	must(t, err)
+}
+
+func TestFirstAddressFreezes(t *testing.T) {
+	t.Parallel()
+	addr := own(t).Addrs()[0]
+	a, b, port := twoAddresses(t, addr, addr)
+	zone.Store("several", dnsRecord{0, []string{"127.0.0.2", "127.0.0.3"}})
+	h := acquire(t, openURL(t, "etcd://several.test:"+port), "n")
+	a.SetMode(faultproxy.Blackhole)
+	within(t, 25*time.Second, "a renewal through the second address", func() bool { return h.Confirm(t.Context()) == nil && b.Requests() > 0 })
+}
+
+// The name moves to another cluster, and the old one stays up.
+func TestHostNameMoves_Long(t *testing.T) {
+	t.Parallel()
+	from, to := own(t), own(t)
+	_, _, port := twoAddresses(t, from.Addrs()[0], to.Addrs()[0])
+	zone.Store("moving", dnsRecord{0, []string{"127.0.0.2"}})
+	l := openURL(t, "etcd://moving.test:"+port)
+	old := acquire(t, l, "old")
+	zone.Store("moving", dnsRecord{0, []string{"127.0.0.3"}})
+	within(t, 45*time.Second, "the loss of the lock on the old cluster", func() bool { return old.Err() != nil })
+	must(t, acquire(t, l, "n").Confirm(t.Context()))
+	firstKey(t, clientOf(t, to.Addrs()), "n")
+}
+
+func TestWaitedLockHasItsTTL(t *testing.T) {
+	t.Parallel()
+	c := clientOf(t, own(t).Addrs())
+	const ttl = 16 * time.Second
+	holder := lockerOn(t, c)
+	var held []*lock.Handle
+	var waiters []<-chan *lock.Handle
+	for name, kind := range map[string]lock.Option{"fenced": lock.WithToken(), "shared": lock.Shared(), "slot": lock.Slots(2)} {
+		held = append(held, acquire(t, holder, name))
+		waiters = append(waiters, acquireInBackground(t, lockerOn(t, c), name, kind, lock.TTL(ttl)))
+	}
+	time.Sleep(ttl / 4) // the waiters' leases age
+	for i, h := range held {
+		released := time.Now()
+		must(t, h.Release(t.Context()))
+		if left := next(t, h.Name(), waiters[i]).Deadline().Sub(released); left < ttl*5/6 {
+			t.Errorf("%s is trusted for %v of %v", h.Name(), left, ttl)
+		}
+	}
+}

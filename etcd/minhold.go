@@ -1,0 +1,96 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// A lock that is released before the end of its MinHold moves to a lease that nobody renews.
+// Each restart or election gives that lease its full TTL again, and etcd has no clock that
+// clients can read. So the key also records the end by the holder's wall clock, which counts
+// only once the raft term has changed.
+
+// keepOut makes the claim's key keep others out for c.Keep. If the key has gone, or Break has
+// changed it, keepOut frees the claim.
+func (st *store) keepOut(ctx context.Context, c *driver.Claim) {
+	p, until := c.Data.(*place), time.Now().Add(c.Keep)
+	p.reusable = false
+	for range 3 {
+		keys, term, err := st.readKeys(ctx, c)
+		if err != nil {
+			c.Answer = driver.Answer{Err: err}
+			return
+		}
+		kept := keys[0] != nil && parseRecord(keys[0]).released // by an earlier copy of the request
+		if !kept && (keys[0] == nil || !p.holds(keys[0])) {
+			st.freeNow(ctx, c)
+			return
+		}
+		if !kept {
+			r := p.record(p.lock.id)
+			r.until, r.term = until, term
+			kept, err = st.moveToOwnLease(ctx, keys[0], r, c.Keep)
+		}
+		switch {
+		case errors.Is(err, rpctypes.ErrNoSpace): // renewals need no space
+			if st.renew(ctx, []*driver.Claim{c}); c.State == driver.Granted {
+				c.Left = max(p.ttl-driver.Now().Sub(c.From), time.Millisecond)
+			}
+			return
+		case err != nil:
+			c.Answer = driver.Answer{Err: err}
+			return
+		case kept:
+			c.Answer = driver.Answer{State: driver.Granted, Left: c.Keep}
+			p.leave()
+			return
+		}
+	}
+	c.Answer = driver.Answer{Err: errUnsettled}
+}
+
+// moveToOwnLease writes r under a new lease that lasts for d, unless kv has changed.
+func (st *store) moveToOwnLease(ctx context.Context, kv *mvccpb.KeyValue, r record, d time.Duration) (moved bool, err error) {
+	l, err := st.grant(ctx, max((d+time.Second-1).Truncate(time.Second), st.least))
+	if err != nil {
+		return false, err
+	}
+	l.end() // nobody renews it
+	res, err := st.txn(ctx, new(copies), ifUnchanged(kv, clientv3.OpPut(string(kv.Key), r.String(), clientv3.WithLease(l.id))))
+	return err == nil && res.parts[0].Succeeded, mapped(err)
+}
+
+// restarted reports whether the lease of a MinHold has started again before the given term.
+func (r record) restarted(term uint64) bool { return r.released && !r.until.IsZero() && r.term != term }
+
+// overdue reports whether only such a restart keeps the key.
+func (r record) overdue(term uint64) bool { return r.restarted(term) && time.Now().After(r.until) }
+
+// checkMinHold looks for released locks among the keys that keep c out. It corrects the time
+// left in c's answer, deletes those that are overdue, and reports whether there were any.
+func (st *store) checkMinHold(ctx context.Context, c *driver.Claim, before []*mvccpb.KeyValue, term uint64) (deleted bool) {
+	var overdue []part
+	for i, kv := range before {
+		switch r := parseRecord(kv); {
+		case r.overdue(term):
+			overdue = append(overdue, ifUnchanged(kv, clientv3.OpDelete(string(kv.Key))))
+		case i > 0 || !r.released:
+		case r.until.IsZero(): // written by an earlier release
+			c.Left = st.left(ctx, kv.Lease)
+		default:
+			c.Left = max(time.Until(r.until), time.Millisecond)
+		}
+	}
+	if len(overdue) == 0 {
+		return false
+	}
+	_, err := st.txn(ctx, new(copies), overdue[:min(len(overdue), maxBatch)]...)
+	return err == nil // otherwise the lock is still held, as the answer says
+}
