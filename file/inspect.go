@@ -3,6 +3,7 @@ package file
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"iter"
 	"os"
@@ -40,6 +41,12 @@ func (s *store) files(name string) []string {
 // List implements [driver.Inspector].
 func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	return func(yield func(driver.Entry, error) bool) {
+		if dir, err := os.Open(s.dir); err == nil {
+			_ = dir.Close()
+		} else if !errors.Is(err, fs.ErrNotExist) { // Glob would report no locks
+			yield(driver.Entry{}, classify(err))
+			return
+		}
 		files, err := filepath.Glob(filepath.Join(globEscape(s.dir), "*.lock"))
 		readers, _ := filepath.Glob(filepath.Join(globEscape(s.dir), "*"+folderEnd, "*.lock"))
 		for _, path := range append(files, readers...) {
@@ -76,7 +83,7 @@ func inspect(path string) (driver.Entry, error) {
 		return driver.Entry{}, classify(err)
 	}
 	defer f.Close()
-	r, ok := readSlot(f, 0)
+	r, ok := latestRecord(f)
 	if !ok {
 		return driver.Entry{}, nil
 	}
@@ -84,7 +91,7 @@ func inspect(path string) (driver.Entry, error) {
 		_ = unFlock(f)
 		return driver.Entry{}, err
 	}
-	e := driver.Entry{Name: r.name, Owner: r.owner, Token: r.token, Lost: isRevoked(f, r.token)}
+	e := driver.Entry{Name: r.name, Owner: r.owner, Token: r.token, Lost: isRevoked(f, r.token), Left: readReleaseMark(f, r.token)}
 	if r.token == 0 { // a reader's
 		e.ID = strings.TrimSuffix(filepath.Base(path), ".lock")
 	} else {
@@ -101,10 +108,23 @@ func readSlot(f *os.File, at int64) (record, bool) {
 	return decode(slot[:n])
 }
 
+// latestRecord returns the record of the latest holder of a lock's file. Format 1 writes
+// the two slots in turn.
+func latestRecord(f *os.File) (record, bool) {
+	first, ok := readSlot(f, 0)
+	if second, _ := readSlot(f, slotSize); second.token > first.token {
+		return second, true
+	}
+	return first, ok
+}
+
 // isRevoked reports whether the lock of the holder with that token was taken away: then
 // the file contains its record twice.
 func isRevoked(f *os.File, token int64) bool {
-	r, ok := readSlot(f, slotSize)
+	if r, ok := readSlot(f, slotSize); !ok || r.token != token {
+		return false
+	}
+	r, ok := readSlot(f, 0)
 	return ok && r.token == token
 }
 
@@ -116,19 +136,22 @@ func (l *lease) isRevoked() bool {
 }
 
 // Revoke implements [driver.Inspector].
-func (s *store) Revoke(_ context.Context, e driver.Entry) error {
+func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 	for _, path := range s.files(e.Name) {
 		if now, err := inspect(path); err != nil {
 			return err
 		} else if now.ID == e.ID {
-			return revoke(path, now)
+			if err := s.revoke(path, now); err != nil || now.Left == 0 {
+				return err
+			}
+			return awaitUnlock(ctx, path, e.ID)
 		}
 	}
 	return driver.ErrTaken
 }
 
 // revoke writes the holder's record into its file a second time.
-func revoke(path string, now driver.Entry) error {
+func (s *store) revoke(path string, now driver.Entry) error {
 	f, err := os.OpenFile(path, os.O_RDWR|noFollow|noBlock, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return driver.ErrTaken
@@ -136,8 +159,12 @@ func revoke(path string, now driver.Entry) error {
 		return classify(err)
 	}
 	defer f.Close()
-	if r, ok := readSlot(f, 0); !ok || r.token != now.Token {
+	if r, ok := latestRecord(f); !ok || r.token != now.Token {
 		return driver.ErrTaken
+	}
+	first, _ := readSlot(f, 0)
+	if last, err := s.lastToken(); first.token != now.Token || err == nil && last < now.Token {
+		return fmt.Errorf("%w: the holder runs a release without Break; stop its process instead", driver.ErrUnsupported)
 	}
 	slot, err := record{now.Token, now.Name, now.Owner}.encode()
 	if err == nil {

@@ -62,7 +62,7 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 		switch d := c.Data.(type) {
 		case *lease:
 			if c.Keep > 0 { // no clock could free it later, so keep it until Free is called again
-				if a := d.renew(); a.State != driver.Gone {
+				if a := d.keep(c.Keep); a.State != driver.Gone {
 					c.Answer = a
 					return
 				}
@@ -122,9 +122,9 @@ func (s *store) take(ctx context.Context, c *driver.Claim) {
 		case err != nil:
 			c.Err = classify(err)
 		case l == nil:
-			c.Answer = driver.Answer{State: driver.Held, Holder: owner}
+			c.Answer = driver.Answer{State: driver.Held, Holder: owner, Left: s.minHoldLeft(c.Name)}
 			if w != nil {
-				c.Answer = driver.Answer{State: driver.Queued, Holder: owner, Again: s.waiters.retry(w)}
+				c.State, c.Again = driver.Queued, s.waiters.retry(w)
 				c.Data = w
 				return
 			}
@@ -174,7 +174,9 @@ func (s *store) try(c *driver.Claim, w *waiter) (_ *lease, owner string, err err
 	}
 	owner, found, err := s.reader(s.folder(c.Name), w)
 	if found && w != nil {
-		_ = l.written.Truncate(0) // a killed holder may have left its label
+		if l.retireRecord() {
+			_ = l.written.Truncate(0) // a killed holder may have left its label
+		}
 		w.first = l
 		return nil, owner, nil
 	}
@@ -249,7 +251,9 @@ func (l *lease) lock() (bool, error) {
 
 // sign gets the lock's token, and writes the owner's label into the file.
 func (l *lease) sign(owner string) (err error) {
-	if l.token, err = l.store.nextToken(l.name, owner); err == nil {
+	last, found := latestRecord(l.flocked)
+	l.created = !found
+	if l.token, err = l.store.nextToken(last.token, l.name, owner); err == nil {
 		l.label(owner)
 	}
 	return err
@@ -264,7 +268,7 @@ func (l *lease) label(owner string) {
 
 // readOwner returns the holder's label, or "" if there is none.
 func readOwner(f *os.File) string {
-	r, _ := readSlot(f, 0)
+	r, _ := latestRecord(f)
 	return r.owner
 }
 
@@ -315,11 +319,15 @@ type lease struct {
 	path  string
 	info  fs.FileInfo // of the file with the flock
 
-	mu      sync.Mutex // guards the fields below
-	flocked *os.File   // nil once closed
-	locked  bool       // whether it has the flock
-	written *os.File   // open for writing while the lock is held: closing it wakes the waiters
-	shared  bool       // a child process may have copies
+	abandoned bool // nobody has used the file for a day
+	created   bool // the file had no record before this holder's
+
+	mu       sync.Mutex // guards the fields below
+	flocked  *os.File   // nil once closed
+	locked   bool       // whether it has the flock
+	written  *os.File   // open for writing while the lock is held: closing it wakes the waiters
+	shared   bool       // a child process may have copies
+	released bool       // the file has a release mark
 
 	refreshed time.Time
 }
@@ -365,6 +373,7 @@ func (l *lease) close() {
 		return
 	}
 	remove := l.locked && l.inPlace() == nil // otherwise the file at the path belongs to another lock
+	remove = remove && l.retireRecord()
 	if remove && removesOpen {
 		_ = os.Remove(l.path)
 	}

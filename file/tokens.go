@@ -19,9 +19,9 @@ func (s *store) counter(i int) string {
 	return filepath.Join(s.dir, fmt.Sprintf("interlock-%d.tokens", i))
 }
 
-// nextToken returns the next token for the lock name, once it is on disk. The caller has
-// the lock's flock, so the tokens of a name are made one after the other.
-func (s *store) nextToken(name, owner string) (int64, error) {
+// nextToken returns the next token for the lock name, above floor, once it is on disk. The
+// caller has the lock's flock, so the tokens of a name are made one after the other.
+func (s *store) nextToken(floor int64, name, owner string) (int64, error) {
 	f, err := s.freeCounter()
 	if err != nil {
 		return 0, err
@@ -31,7 +31,32 @@ func (s *store) nextToken(name, owner string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return writeNext(f, last, name, owner, s.now())
+	return writeNext(f, max(last, floor), name, owner, s.now())
+}
+
+// retireRecord reports whether the record in the lock's file may be discarded. The caller
+// has the flock.
+//
+// Format 1 has no counters: it continues from that record, or else from the clock. So
+// retireRecord raises the counters to the record's token, and keeps an inherited file while
+// its token is ahead of the clock.
+func (l *lease) retireRecord() bool {
+	token := l.token
+	if token == 0 {
+		r, _ := latestRecord(l.flocked)
+		if r.token <= unused {
+			return true
+		}
+		last, err := l.store.lastToken()
+		if err == nil && last < r.token {
+			_, err = l.store.nextToken(r.token, r.name, r.owner)
+		}
+		if err != nil {
+			return false
+		}
+		token = r.token
+	}
+	return l.created || l.abandoned || token <= l.store.now().UnixMicro()
 }
 
 // freeCounter opens the first counter whose flock is free, and takes the flock.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 )
 
 func init() { driver.Register(open, "file") }
@@ -29,7 +30,7 @@ type Options struct {
 
 // New returns a Locker whose locks are files in a directory.
 func New(ctx context.Context, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	s, err := newStore(ctx, o)
+	s, err := NewBackend(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -40,8 +41,16 @@ func New(ctx context.Context, o Options, opts ...lock.SetupOption) (lock.Locker,
 	return l, nil
 }
 
-// newStore creates the directory if necessary. It returns ErrUnsupported for a network
-// file system.
+// NewBackend returns the store that [New] uses, for [lock.New]. It creates the directory if
+// necessary, and returns [lock.ErrUnsupported] for a network file system.
+func NewBackend(ctx context.Context, o Options) (driver.Store, error) {
+	s, err := newStore(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
 func newStore(ctx context.Context, o Options) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: a nil context", lock.ErrInvalid)
@@ -63,21 +72,45 @@ func newStore(ctx context.Context, o Options) (*store, error) {
 		return nil, err
 	}
 	dir = filepath.Clean(dir)
+	if checkup.IsReadOnly(ctx) {
+		return storeAt(dir)
+	}
 	if err := makeDir(dir); o.Dir == "" && errors.Is(err, fs.ErrPermission) {
 		return nil, noDefault(err) // the home of a service's user often does not exist
 	} else if err != nil {
 		return nil, classify(err)
 	}
-	kind, err := fileSystem(dir)
-	if err != nil {
-		return nil, classify(fmt.Errorf("look at the file system of %s: %w", dir, err))
-	}
-	s, err := on(kind, dir)
+	s, err := storeAt(dir)
 	if err != nil {
 		return nil, err
 	}
 	s.sweep()
 	return s, nil
+}
+
+// storeAt returns the store of a directory, which need not exist. It writes nothing.
+func storeAt(dir string) (*store, error) {
+	existing, err := nearestDir(dir)
+	if err != nil {
+		return nil, classify(err)
+	}
+	kind, err := fileSystem(existing)
+	if err != nil {
+		return nil, classify(fmt.Errorf("look at the file system of %s: %w", dir, err))
+	}
+	return on(kind, dir)
+}
+
+// nearestDir returns dir, or its nearest ancestor that exists.
+func nearestDir(dir string) (string, error) {
+	switch info, err := os.Stat(dir); {
+	case errors.Is(err, fs.ErrNotExist) && filepath.Dir(dir) != dir:
+		return nearestDir(filepath.Dir(dir))
+	case err == nil && !info.IsDir():
+		return "", fmt.Errorf("%w: lock directory %s is not a directory", lock.ErrInvalid, dir)
+	default:
+		return dir, err
+	}
 }
 
 // on returns the store for a directory on a file system of that kind.
@@ -107,11 +140,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if path != "" && !filepath.IsAbs(filepath.FromSlash(path)) { // C:/locks is absolute on Windows
 		path = "/" + path
 	}
-	s, err := newStore(ctx, Options{Dir: filepath.FromSlash(path)})
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
+	return NewBackend(ctx, Options{Dir: filepath.FromSlash(path)})
 }
 
 // defaultDir returns the directory for the user who runs the process.
@@ -278,7 +307,7 @@ func (s *store) sweep() {
 			if err != nil {
 				continue
 			}
-			l := &lease{store: s, path: path, flocked: f}
+			l := &lease{store: s, path: path, flocked: f, abandoned: true}
 			_, _ = l.lock() // the file at the path may be another one by now
 			l.close()
 		}

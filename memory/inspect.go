@@ -64,6 +64,9 @@ func (s *Store) Revoke(_ context.Context, e driver.Entry) error {
 		return driver.ErrTaken
 	}
 	holder.revoked = true
+	if holder.released { // no work runs under it
+		s.free(&driver.Claim{Name: e.Name, ID: e.ID})
+	}
 	s.mu.Unlock()
 	holder.lost(driver.ErrRevoked) // it need not wait for its next renewal
 	return nil

@@ -28,6 +28,7 @@ package memory
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -56,6 +57,7 @@ type place struct {
 	until     driver.Instant // when a holder's time is over
 	look      chan struct{}  // holds one value when the waiter must look again
 	revoked   bool           // the lock was taken away: it cannot be renewed
+	released  bool           // only MinHold keeps it
 }
 
 // NewStore returns an empty Store.
@@ -63,7 +65,19 @@ func NewStore() *Store { return new(Store) }
 
 // New returns a Locker on the store.
 func New(_ context.Context, s *Store, opts ...lock.SetupOption) (lock.Locker, error) {
-	return lock.New(s, opts...)
+	b, err := NewBackend(s)
+	if err != nil {
+		return nil, err
+	}
+	return lock.New(b, opts...)
+}
+
+// NewBackend returns s as a [driver.Store], for [lock.New]. A nil Store is [lock.ErrInvalid].
+func NewBackend(s *Store) (driver.Store, error) {
+	if s == nil {
+		return nil, fmt.Errorf("memory: %w: a nil Store", lock.ErrInvalid)
+	}
+	return s, nil
 }
 
 // Traits are those of a clock and a counter in one process.
@@ -135,7 +149,7 @@ func (s *Store) free(c *driver.Claim) {
 	case p == nil:
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 	case c.Keep > 0 && p.token > 0 && !p.revoked: // after Break others may have it
-		p.until = driver.Now().Add(c.Keep)
+		p.until, p.released = driver.Now().Add(c.Keep), true
 		for _, waiter := range line[holders(line):] {
 			waiter.wake()
 		}

@@ -1,0 +1,26 @@
+package file
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+
+	"github.com/interlock-go/lock/internal/checkup"
+)
+
+// Checkup implements [checkup.Patient].
+func (s *store) Checkup(context.Context) ([]checkup.Finding, error) {
+	dir, err := nearestDir(s.dir)
+	if err != nil {
+		return nil, classify(err)
+	}
+	all := checkWritable(dir)
+	const why = "no exclusive lock can be taken without the token counters"
+	switch _, err := s.lastToken(); {
+	case errors.Is(err, fs.ErrPermission):
+		all = append(all, checkup.Unchecked("the token counters: "+err.Error(), why, "run doctor as the user who takes the locks"))
+	case err != nil:
+		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: why, Mend: "restore the file, or remove all counters while no lock is held"})
+	}
+	return all, nil
+}
