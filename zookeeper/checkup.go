@@ -5,79 +5,124 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/checkup"
 )
 
-// Checkup implements [checkup.Patient]. Servers answer four-letter words only if their
-// whitelist has them: srvr is there by default, conf is not.
-func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	var all []checkup.Finding
-	var errs []error
-	found := func(grave bool, what, why, mend string) {
-		all = append(all, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
-	}
-	if st.most < lock.DefaultTTL {
-		found(false, fmt.Sprintf("sessions last for %v at most", st.most), "the TTL of a lock is its session's timeout, so it cannot be longer", "set maxSessionTimeout="+strconv.FormatInt(2*lock.DefaultTTL.Milliseconds(), 10)+" in each server's zoo.cfg, and restart them one by one")
-	}
-	for _, addr := range st.servers {
-		srvr, err := st.word(ctx, addr, "srvr")
-		if err != nil {
-			found(false, addr+" does not answer: "+err.Error(), "after one more failure there may be no quorum, and then no lock can be taken or renewed", "start it, or check the network between this host and the server")
-			continue
-		}
-		if strings.Contains(srvr, "not currently serving") {
-			found(true, addr+" serves no clients", "it is cut off from the other servers, or there is no majority; then no lock can be taken or renewed", "start the others, and make sure that they reach each other")
-			continue
-		}
-		conf, err := st.word(ctx, addr, "conf")
-		if err == nil && !strings.Contains(conf, "tickTime=") {
-			err = errors.New("its settings cannot be seen: add conf to 4lw.commands.whitelist in its zoo.cfg")
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
-			continue
-		}
-		number := func(name string) int64 {
-			_, rest, _ := strings.Cut("\n"+conf, "\n"+name+"=")
-			digits, _, _ := strings.Cut(rest, "\n")
-			n, _ := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
-			return n
-		}
-		if tick := time.Duration(number("tickTime")) * time.Millisecond; tick > st.o.Tick {
-			found(true, fmt.Sprintf("%s: its tickTime is %v, but the locks rely on %v", addr, tick, st.o.Tick), "a holder that is cut off trusts its lock for too long, when another may already have it", "add tick="+tick.String()+" to the URL, on all clients")
-		}
-		if most := number("maxClientCnxns"); 0 < most && most < 100 {
-			found(false, fmt.Sprintf("%s: it accepts only %d connections from one host", addr, most), "each process that takes locks has one for each TTL in use; those of the next process are refused", "set maxClientCnxns=1000 in its zoo.cfg and restart it")
-		}
-	}
-	trip, err := checkup.Trip(func() error {
-		return st.asking(ctx, func(s *session) error { return s.catchUp(ctx, st.o.Prefix) })
-	})
-	if err != nil {
-		errs = append(errs, mapped(err, st.o.Prefix))
-	}
-	return append(all, checkup.Slow(trip, lock.DefaultTTL)...), errors.Join(errs...)
+// report collects the findings of a Checkup.
+type report []checkup.Finding
+
+func (r *report) found(grave bool, what, why, mend string) {
+	*r = append(*r, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
 }
 
-// word asks a server one of its four-letter words.
-func (st *store) word(ctx context.Context, addr, word string) (string, error) {
-	const limit = 2 * time.Second
-	conn, err := (&client{st: st}).dial(ctx, addr, limit)
+func (r *report) unchecked(what, why, mend string) {
+	*r = append(*r, checkup.Unchecked(what, why, mend))
+}
+
+// Checkup implements [checkup.Patient].
+func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
+	var r report
+	if st.most < lock.DefaultTTL {
+		r.found(false, fmt.Sprintf("sessions last for %v at most", st.most), "the TTL of a lock is its session's timeout, so it cannot be longer", "set maxSessionTimeout="+strconv.FormatInt(2*lock.DefaultTTL.Milliseconds(), 10)+" in each server's zoo.cfg, and restart them one by one")
+	}
+	serving := st.checkServers(ctx, &r)
+	for i, e := range serving {
+		st.checkSettings(ctx, e, &r)
+		if i == 0 {
+			continue
+		}
+		const why = "separate ensembles each grant the same lock"
+		if err := st.checkSameEnsemble(ctx, serving[0], e); errors.Is(err, errSeparate) {
+			r.found(true, err.Error(), why, "list only the servers of one ensemble")
+		} else if err != nil {
+			r.unchecked(fmt.Sprintf("whether %v and %v are in one ensemble: %v", serving[0], e, err), why, "compare the server.N lines of their zoo.cfg")
+		}
+	}
+	err := st.asking(ctx, func(s *session) error {
+		if _, err := s.get(ctx, st.o.Prefix); errors.Is(err, zk.ErrNoAuth) {
+			r.unchecked(st.o.Prefix+": these credentials may not read it", "taking a lock needs all permissions on the prefix", "run doctor with the user and password of the application")
+		}
+		trip, err := checkup.Trip(func() error { return s.catchUp(ctx, st.o.Prefix) })
+		r = append(r, checkup.Slow(trip, lock.DefaultTTL)...)
+		return err
+	})
+	return r, mapped(err, st.o.Prefix)
+}
+
+// checkServers returns the servers that serve clients, and reports the others.
+func (st *store) checkServers(ctx context.Context, r *report) (serving []endpoint) {
+	const why = "after one more failure there may be no quorum, and then no lock can be taken or renewed"
+	for _, h := range st.resolver.snapshot() {
+		if len(h.addrs) == 0 {
+			r.found(false, h.name+" does not resolve", why, "correct the name or its DNS record")
+		}
+	}
+	all := st.resolver.endpoints()
+	errs := make([]error, len(all))
+	for i, e := range all {
+		switch srvr, err := st.word(ctx, e, "srvr"); {
+		case err != nil:
+			errs[i] = err
+		case strings.Contains(srvr, "not currently serving"), strings.Contains(srvr, "Mode: read-only"):
+			r.found(true, e.String()+" serves no clients", "it is cut off from the other servers, or there is no majority; then no lock can be taken or renewed", "start the others, and make sure that they reach each other")
+		default:
+			serving = append(serving, e)
+		}
+	}
+	for i, e := range all {
+		if errs[i] != nil && !slices.ContainsFunc(serving, e.isDualStackOf) {
+			r.found(false, fmt.Sprintf("%v does not answer: %v", e, errs[i]), why, "start it, or check the network between this host and the server")
+		}
+	}
+	return serving
+}
+
+// checkSettings needs the command conf, which the default whitelist lacks.
+func (st *store) checkSettings(ctx context.Context, e endpoint, r *report) {
+	conf, err := st.word(ctx, e, "conf")
+	if err != nil || !strings.Contains(conf, "tickTime=") {
+		r.unchecked(e.String()+": tickTime and maxClientCnxns, since it does not answer the command conf",
+			fmt.Sprintf("a tickTime above %v can give a lock two holders", st.o.Tick),
+			"read them in its zoo.cfg, or add conf to 4lw.commands.whitelist there")
+		return
+	}
+	number := func(name string) int64 {
+		_, rest, _ := strings.Cut("\n"+conf, "\n"+name+"=")
+		digits, _, _ := strings.Cut(rest, "\n")
+		n, _ := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
+		return n
+	}
+	if tick := time.Duration(number("tickTime")) * time.Millisecond; tick > st.o.Tick {
+		r.found(true, fmt.Sprintf("%v: its tickTime is %v, but the locks rely on %v", e, tick, st.o.Tick), "a holder that is cut off trusts its lock for too long, when another may already have it", "add tick="+tick.String()+" to the URL, on all clients")
+	}
+	if most := number("maxClientCnxns"); 0 < most && most < 100 {
+		r.found(false, fmt.Sprintf("%v: it accepts only %d connections from one host", e, most), "each process that takes locks has one for each TTL in use; those of the next process are refused", "set maxClientCnxns=1000 in its zoo.cfg and restart it")
+	}
+}
+
+// word sends a four-letter command to a server.
+func (st *store) word(ctx context.Context, e endpoint, word string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, longAnswer)
+	defer cancel()
+	p, err := st.newProbe(ctx, e)
 	if err != nil {
 		return "", err
 	}
-	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(limit)); err != nil {
+	defer p.close()
+	if _, err := io.WriteString(p.conn, word); err != nil {
 		return "", err
 	}
-	if _, err := io.WriteString(conn, word); err != nil {
-		return "", err
+	text, err := io.ReadAll(io.LimitReader(p.conn, 1<<16))
+	if err != nil && ctx.Err() != nil {
+		err = ctx.Err()
 	}
-	text, err := io.ReadAll(io.LimitReader(conn, 1<<16))
 	return string(text), err
 }

@@ -2,16 +2,14 @@ package zookeeper
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
-	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -31,6 +29,7 @@ type client struct {
 	cancel context.CancelFunc
 	wanted chan struct{} // buffered: somebody needs a connection
 	over   chan struct{} // closed when why is set
+	closed atomic.Bool   // the servers have confirmed the end of the session
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed, and replaced, when anything below changes
@@ -91,13 +90,20 @@ func (c *client) patience(rounds int) time.Duration {
 // run keeps the session connected until it ends.
 func (c *client) run() {
 	defer c.finish(errClosed)
-	n := len(c.st.servers)
+	server := c.st.resolver.first()
+	var refusal error // the most telling error of this round
 	var next net.Conn // a connection that is already open
 	sure := true      // no server of this round is likely to answer the next one
-	for at, vain := 0, 0; ; at++ {
+	for vain := 0; ; {
+		servers := c.endpoints(next == nil)
+		if next == nil && !slices.Contains(servers, server) {
+			server = servers[0]
+		}
+		n := len(servers)
 		limit := c.patience(vain / n)
-		l, err := c.connect(c.st.servers[at%n], next, limit)
-		next = nil
+		l, err := c.connect(server, next, limit)
+		tried := server
+		next, server = nil, server.nextIn(servers)
 		if errors.Is(err, zk.ErrSessionExpired) || errors.Is(err, errShorter) {
 			c.finish(err)
 		}
@@ -109,12 +115,11 @@ func (c *client) run() {
 		}
 		if err == nil {
 			began := time.Now()
-			if n == 1 {
-				// Reconnecting to the same server loses the requests under way, and helps
-				// only if the connection is dead without an error. So wait longer.
-				limit = max(limit, min(c.asked/3, patience))
+			next, server = c.serve(l, limit)
+			if c.closed.Load() {
+				return
 			}
-			next = c.serve(l, c.st.servers[(at+1)%n], limit)
+			refusal = nil
 			useful := l.useful() || time.Since(began) > patience
 			if useful {
 				vain = 0
@@ -133,13 +138,34 @@ func (c *client) run() {
 			}
 			err = errBroken
 		}
-		c.set(func() { c.err = fmt.Errorf("%s: %w", c.st.servers[at%n], err) })
+		err = fmt.Errorf("%v: %w", tried, err)
+		if refusal == nil || !isUnreachable(err) { // such as the IPv6 address of a server without IPv6
+			refusal = err
+		}
+		c.set(func() { c.err = refusal })
 		sure = sure && !mayPass(err, vain/n)
 		if vain++; vain%n == 0 {
 			c.rest(vain/n, sure)
-			sure = true
+			sure, refusal = true, nil
 		}
 	}
+}
+
+// endpoints returns the servers' addresses. With fresh it briefly waits for a new lookup.
+func (c *client) endpoints(fresh bool) []endpoint {
+	r := &c.st.resolver
+	if fresh {
+		awaitLookups(c.ctx, r.refresh(c.st.life, lookupFreshness), lookupFreshness)
+	} else {
+		r.refresh(c.st.life, lookupInterval)
+	}
+	return r.endpoints()
+}
+
+// isUnreachable reports whether no TCP connection came about.
+func isUnreachable(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
 }
 
 // mayPass reports whether a server that failed may succeed in the next round. A late server
@@ -152,14 +178,14 @@ func mayPass(err error, rounds int) bool {
 }
 
 // connect makes the session's next connection, over conn if that is not nil.
-func (c *client) connect(addr string, conn net.Conn, limit time.Duration) (*link, error) {
+func (c *client) connect(server endpoint, conn net.Conn, limit time.Duration) (*link, error) {
 	if conn == nil {
 		var err error
-		if conn, err = c.dial(c.ctx, addr, limit); err != nil {
+		if conn, err = c.dial(c.ctx, server, limit); err != nil {
 			return nil, err
 		}
 	}
-	return c.greet(conn, max(limit, c.patience(0)))
+	return c.greet(conn, server, max(limit, c.patience(0)))
 }
 
 // rest pauses after a round in which no server answered. The pause grows each time, and
@@ -268,157 +294,11 @@ func (c *client) now() (*link, <-chan struct{}) {
 	return c.link, c.changed
 }
 
-// dial connects to a server.
-func (c *client) dial(ctx context.Context, addr string, limit time.Duration) (net.Conn, error) {
-	began := time.Now()
-	conn, err := (&net.Dialer{Timeout: limit}).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, hungUp(err)
-	}
-	c.st.pace.took(time.Since(began))
-	config := c.st.o.TLS
-	if config == nil {
-		return conn, nil
-	}
-	if config.ServerName == "" {
-		config = config.Clone()
-		config.ServerName, _, _ = net.SplitHostPort(addr)
-	}
-	shaking, done := context.WithTimeout(ctx, max(limit, c.patience(0)))
-	defer done()
-	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(shaking); err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	return secured, nil
-}
-
-// greeting is a server's first answer on a connection.
-type greeting struct {
-	timeout  time.Duration
-	id       int64
-	password string
-	err      error
-}
-
-// greet resumes the session on a new connection, or requests a new session.
-func (c *client) greet(conn net.Conn, limit time.Duration) (*link, error) {
-	c.mu.Lock()
-	id, password, timeout := c.id, c.password, c.timeout
-	c.mu.Unlock()
-	// The client claims to have seen no transaction yet. So a server that lags accepts it
-	// too, and one that lost its data reports the session as unknown. If a read must see a
-	// certain node, a transaction goes before it.
-	hello := packet{}.int(0).long(0).int(int32(timeout.Milliseconds())).long(id).text(password).flag(false)
-	since := driver.Now()
-	got := make(chan greeting, 1)
-	c.st.bg.Go(func() {
-		if _, err := conn.Write(append(hello.frame(), c.st.o.credentials()...)); err != nil {
-			got <- greeting{err: err}
-			return
-		}
-		got <- readGreeting(conn)
-	})
-	late := time.NewTimer(limit)
-	defer late.Stop()
-	var g greeting
-	select {
-	case g = <-got:
-		if g.err != nil {
-			return nil, errors.Join(hungUp(g.err), conn.Close())
-		}
-	case <-late.C:
-		c.st.giveUp(conn, id, got)
-		return nil, fmt.Errorf("no greeting within %v: %w", limit, os.ErrDeadlineExceeded)
-	case <-c.ctx.Done():
-		c.st.giveUp(conn, id, got)
-		return nil, errClosed
-	}
-	c.st.pace.took(driver.Now().Sub(since))
-	var err error
-	switch {
-	case id == 0 && g.id != 0 && g.timeout > 0:
-		if !c.begun(g, since) {
-			got <- g
-			c.st.giveUp(conn, id, got)
-			return nil, errClosed
-		}
-	case id != 0 && g.id == 0:
-		err = zk.ErrSessionExpired
-	case g.id != id || id == 0:
-		err = errNonsense
-	case g.timeout < timeout:
-		err = errShorter
-	}
-	if err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	return newLink(c, conn, since, g.timeout), nil
-}
-
-// begun records the new session of a greeting. It returns false if the client was closed
-// meanwhile.
-func (c *client) begun(g greeting, since driver.Instant) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ctx.Err() != nil {
-		return false
-	}
-	c.id, c.password, c.timeout, c.since = g.id, g.password, g.timeout, since
-	return true
-}
-
-func readGreeting(conn net.Conn) (g greeting) {
-	a, err := readFrame(conn)
-	if err != nil {
-		return greeting{err: err}
-	}
-	// Instead of a greeting, a server may answer that the session has expired, as to a
-	// request.
-	if header := (&answer{p: a.p}); len(a.p) == 16 && header.take(12) != nil && errors.Is(codeError(header.int()), zk.ErrSessionExpired) {
-		return greeting{err: fmt.Errorf("the server was busy until the session had ended: %w", os.ErrDeadlineExceeded)}
-	}
-	a.int() // the version
-	g.timeout = time.Duration(a.int()) * time.Millisecond
-	g.id, g.password = a.long(), a.text()
-	if a.bad || len(g.password) > 64 {
-		g.err = errNonsense
-	}
-	return g
-}
-
-// hungUp adds to the error of a connection that the server closed at once why it may do so.
-func hungUp(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) {
-		return fmt.Errorf("the server closed the connection without a greeting: it is starting, or this host has too many connections (maxClientCnxns), or its port is for TLS (zookeepers://): %w", err)
-	}
-	return err
-}
-
-// giveUp handles a greeting that nobody waits for any more. If it brings a new session,
-// that is closed at once. Otherwise each attempt would leave a session at the servers
-// until its timeout.
-func (st *store) giveUp(conn net.Conn, id int64, got <-chan greeting) {
-	if id != 0 {
-		conn.Close()
-		return
-	}
-	st.bg.Go(func() {
-		defer conn.Close()
-		defer context.AfterFunc(st.life, func() { conn.Close() })()
-		_ = conn.SetDeadline(time.Now().Add(time.Minute))
-		if g := <-got; g.err == nil && g.id != 0 {
-			if _, err := conn.Write(packet{}.int(1, opClose).frame()); err == nil {
-				_, _ = readFrame(conn)
-			}
-		}
-	})
-}
-
-// serve offers the connection to callers until it breaks. If an answer is late, and another
-// server can be reached before it comes, serve returns the connection to that server. So a
-// long distance alone never breaks a connection.
-func (c *client) serve(l *link, other string, limit time.Duration) (next net.Conn) {
+// serve offers the connection to callers until it breaks, and returns the server to try
+// next. If an answer is late, and another server can be reached before it comes, serve
+// returns the connection to that server. So a long distance alone never breaks a
+// connection. It does the same when the server's name no longer resolves to its address.
+func (c *client) serve(l *link, limit time.Duration) (net.Conn, endpoint) {
 	c.set(func() { c.link, c.err = l, nil })
 	defer func() {
 		c.set(func() { c.link, c.err = nil, errBroken })
@@ -426,24 +306,33 @@ func (c *client) serve(l *link, other string, limit time.Duration) (next net.Con
 	}()
 	look := time.NewTicker(max(limit/4, 10*time.Millisecond))
 	defer look.Stop()
-	for {
+	for other := l.server; ; {
 		select {
 		case <-l.ctx.Done():
-			return nil
+			return nil, l.server.nextIn(c.st.resolver.endpoints())
 		case <-look.C:
 		}
 		limit = max(limit, c.patience(0))
-		oldest := l.oldest()
-		if oldest.IsZero() || !oldest.Add(limit).Reached(driver.Now()) {
+		servers, oldest := c.endpoints(false), l.oldest()
+		late := func(d time.Duration) bool {
+			return !oldest.IsZero() && l.oldest() == oldest && oldest.Add(d).Reached(driver.Now())
+		}
+		moved := !slices.Contains(servers, l.server)
+		if !moved && !late(limit) {
+			continue
+		}
+		// Reconnecting to the same server loses the requests under way, and helps only if
+		// the connection is dead without an error. So wait longer.
+		if other = other.nextIn(servers); other == l.server && !late(min(c.asked/3, patience)) {
 			continue
 		}
 		conn, err := c.dial(l.ctx, other, limit)
 		switch {
-		case err != nil && l.oldest() == oldest && oldest.Add(patience).Reached(driver.Now()):
-			return nil // waiters must learn that their watches are dead
+		case err != nil && late(patience):
+			return nil, other.nextIn(servers) // waiters must learn that their watches are dead
 		case err != nil: // there is no better connection
-		case l.oldest() == oldest && l.ctx.Err() == nil:
-			return conn
+		case (moved || late(limit)) && l.ctx.Err() == nil:
+			return conn, other
 		default:
 			conn.Close()
 		}
@@ -465,16 +354,11 @@ func (c *client) end(ctx context.Context) {
 			return
 		}
 		if l.send(opClose, nil, nil).wait(ctx) == nil {
+			select {
+			case <-l.ctx.Done(): // until then the connection counts towards maxClientCnxns
+			case <-time.After(4 * brief):
+			}
 			return
 		}
 	}
-}
-
-// credentials returns the request that authenticates the user. It is sent with the greeting
-// of each connection. A wrong password shows only when a node requires a permission.
-func (o *Options) credentials() []byte {
-	if o.User == "" {
-		return nil
-	}
-	return packet{}.int(xidAuth, opAuth, 0).text("digest").text(o.User + ":" + o.Password).frame()
 }

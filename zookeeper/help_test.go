@@ -26,7 +26,7 @@ func options(z *testserver.ZooKeeper) Options { return Options{Tick: z.Tick} }
 
 func storeOn(t testing.TB, servers []string, o Options) *store {
 	t.Helper()
-	st, err := newStore(t.Context(), servers, o)
+	st, err := newStore(t.Context(), servers, o, lookupAddrs)
 	must(t, err)
 	t.Cleanup(func() { must(t, st.Close()) })
 	return st
@@ -41,7 +41,7 @@ func lockerOn(t testing.TB, servers []string, o Options) lock.Locker {
 // withStore is a Locker, and what it has inside.
 func withStore(t testing.TB, servers []string, o Options) (lock.Locker, *store) {
 	t.Helper()
-	st, err := newStore(t.Context(), servers, o)
+	st, err := newStore(t.Context(), servers, o, lookupAddrs)
 	must(t, err)
 	l, err := lock.New(st)
 	must(t, err)

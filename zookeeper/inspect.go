@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-zookeeper/zk"
 
@@ -17,10 +20,10 @@ import (
 
 var _ driver.Inspector = (*store)(nil)
 
-// asking calls ask with a session of the default TTL. If the locks have too many TTLs for
-// another one, that is a session of its own.
+// asking calls ask with a session of the latest TTL, or the default. If the locks have too
+// many TTLs for another one, that is a session of its own.
 func (st *store) asking(ctx context.Context, ask func(*session) error) error {
-	ttl, leave := min(max(lock.DefaultTTL, st.least), st.most), st.pool.Leave
+	ttl, leave := min(max(cmp.Or(time.Duration(st.lastTTL.Load()), lock.DefaultTTL), st.least), st.most), st.pool.Leave
 	s, err := st.pool.Enter(ctx, ttl)
 	if errors.Is(err, lock.ErrInvalid) {
 		s, err = st.connect(ctx, ttl, longAnswer)
@@ -82,9 +85,8 @@ func (s *session) queue(ctx context.Context, name string) ([]seat, error) {
 			continue
 		}
 		var c driver.Claim
-		describe(&c, n.data)
-		id, _, _ := strings.Cut(names[i], "-")
-		all = append(all, seat{driver.Entry{Name: name, ID: id, Owner: c.Holder, Waits: true}, parent + "/" + names[i], n})
+		describe(&c, n)
+		all = append(all, seat{driver.Entry{Name: name, ID: names[i][:idLen], Owner: c.Holder, Waits: true}, parent + "/" + names[i], n})
 	}
 	slices.SortFunc(all, func(a, b seat) int { return cmp.Compare(a.created, b.created) })
 	room := driver.Any // how many holders all claims so far allow beside each
@@ -95,7 +97,7 @@ func (s *session) queue(ctx context.Context, name string) ([]seat, error) {
 			continue
 		}
 		var c driver.Claim
-		describe(&c, s.data)
+		describe(&c, s.node)
 		ttl, _, _ := strings.Cut(s.data, " ")
 		s.Waits, s.Left, s.Lost = false, c.Left, strings.HasSuffix(ttl, revoked)
 		if others == 0 {
@@ -171,28 +173,45 @@ func (s *session) list(ctx context.Context, prefix string) (found []driver.Entry
 	return found, nil
 }
 
-// Revoke implements [driver.Inspector]. The node keeps its place at the head of the
-// queue, but its holder finds that it was changed. Revoke writes twice, because version 1
-// would mean that the node waits.
+// Revoke implements [driver.Inspector].
 func (st *store) Revoke(ctx context.Context, e driver.Entry) error {
 	return st.asking(ctx, func(s *session) error {
-		all, err := s.queue(ctx, e.Name)
-		if err != nil {
-			return err
+		for {
+			if err := s.catchUp(ctx, st.o.Prefix); err != nil {
+				return mapped(err, st.o.Prefix)
+			}
+			all, err := s.queue(ctx, e.Name)
+			if err != nil {
+				return err
+			}
+			i := slices.IndexFunc(all, func(s seat) bool { return s.ID == e.ID && !s.Waits })
+			if i < 0 {
+				return driver.ErrTaken
+			}
+			// ErrBadVersion: it was released or revoked since the read.
+			if err := s.revoke(ctx, all[i]); !errors.Is(err, zk.ErrBadVersion) {
+				return err
+			}
 		}
-		i := slices.IndexFunc(all, func(s seat) bool { return s.ID == e.ID && !s.Waits })
-		if i < 0 {
-			return driver.ErrTaken
-		} else if all[i].Lost {
-			return nil
-		}
-		holder := all[i]
+	})
+}
+
+// revoke deletes the node of a released lock. Any other node keeps its place at the head of
+// the queue, but its holder finds that it was changed. That takes two writes, because
+// version 1 would mean that the node waits.
+func (s *session) revoke(ctx context.Context, holder seat) (err error) {
+	switch {
+	case isFormat1(path.Base(holder.path)):
+		return fmt.Errorf("%w: the holder runs a release without Break; stop its process instead", driver.ErrUnsupported)
+	case holder.isReleased():
+		err = s.delete(ctx, holder.path, holder.version)
+	case !holder.Lost:
 		ttl, owner, _ := strings.Cut(holder.data, " ")
 		data := ttl + revoked + " " + owner
 		_, err = s.multi(ctx, write(holder.path, data, holder.version), write(holder.path, data, holder.version+1))
-		if errors.Is(err, zk.ErrNoNode) {
-			return driver.ErrTaken
-		}
-		return mapped(err, holder.path) // ErrBadVersion: somebody else is revoking it now
-	})
+	}
+	if errors.Is(err, zk.ErrNoNode) {
+		return driver.ErrTaken
+	}
+	return mapped(err, holder.path)
 }

@@ -13,6 +13,7 @@ import (
 //	prefix/name~                  the queue of a name: a container
 //	prefix/name~/id-session~seq   an acquisition, waiting or holding; ephemeral; its data are "<ttl in ms> <owner>"
 //	prefix/name~/id-session+n~seq the same, if n others may hold the lock beside it
+//	prefix/name~/id~seq           an exclusive acquisition in format 1, which is only read
 //
 // Names are percent-encoded. Neither they nor prefixes contain a tilde, so two names, or
 // two prefixes, never share a node. A node's name includes its session, so that a late
@@ -50,12 +51,15 @@ func isOf(name, id string) bool {
 // an ID: then the node is not an acquisition.
 func number(name string) (n int32, ok bool) {
 	seat, digits, _ := strings.Cut(name, "~")
-	id, _, ok := strings.Cut(seat, "-")
+	id, _, _ := strings.Cut(seat, "-")
 	n64, err := strconv.ParseInt(digits, 10, 32)
-	return int32(n64), ok && len(id) == idLen && err == nil
+	return int32(n64), len(id) == idLen && err == nil
 }
 
 const idLen = 26
+
+// isFormat1 reports whether an acquisition's node has no session in its name.
+func isFormat1(name string) bool { return name[idLen] == '~' }
 
 // sortOut finds out from the names in a queue which nodes are before own. The servers'
 // sequence numbers grow to 2147483647; after that the servers give this number and

@@ -15,6 +15,7 @@ import (
 type link struct {
 	c      *client
 	conn   net.Conn
+	server endpoint
 	since  driver.Instant  // when the greeting was sent
 	ctx    context.Context // ends when it is broken
 	cancel context.CancelFunc
@@ -33,6 +34,7 @@ type link struct {
 // call is a request, and then its answer.
 type call struct {
 	xid   int32
+	op    int32
 	at    driver.Instant // when it was sent, or just before
 	done  chan struct{}
 	reply *answer
@@ -46,8 +48,8 @@ type notice struct {
 	came chan struct{} // closed in each of these cases
 }
 
-func newLink(c *client, conn net.Conn, since driver.Instant, timeout time.Duration) *link {
-	l := &link{c: c, conn: conn, since: since, wake: make(chan struct{}, 1), watches: make(map[string][]*notice)}
+func newLink(c *client, conn net.Conn, server endpoint, since driver.Instant, timeout time.Duration) *link {
+	l := &link{c: c, conn: conn, server: server, since: since, wake: make(chan struct{}, 1), watches: make(map[string][]*notice)}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
 	context.AfterFunc(l.ctx, func() { l.fail(errClosed) })
 	c.st.bg.Go(l.read)
@@ -115,7 +117,7 @@ func (l *link) send(op int32, body packet, n *notice) *call {
 // enqueue adds a request to those to be written. l.mu is held.
 func (l *link) enqueue(c *call, op int32, body packet) {
 	l.xid = (l.xid + 1) & 0x7fffffff
-	c.xid = l.xid
+	c.xid, c.op = l.xid, op
 	l.calls = append(l.calls, c)
 	l.out = append(l.out, append(packet{}.int(c.xid, op), body...).frame()...)
 	select {
@@ -223,6 +225,9 @@ func (l *link) take(a *answer) error {
 	c := l.calls[0]
 	l.calls = l.calls[1:]
 	l.answered = true
+	if c.op == opClose && code == 0 {
+		l.c.closed.Store(true)
+	}
 	l.c.st.pace.took(driver.Now().Sub(c.at))
 	a.sent, a.l = c.at, l
 	c.reply, c.err = a, codeError(code)

@@ -23,6 +23,7 @@ type place struct {
 	id     string
 	others int    // see driver.Claim
 	parent string // the node of the name
+	size   int    // what it has reserved in the session's pool
 	lost   func(error)
 	left   sync.Once
 
@@ -34,6 +35,9 @@ type place struct {
 	asked bool    // a request to create or delete the node had no answer
 	turn  turn
 	slot  int // its slot number, if the lock has slots
+
+	madeParent bool // it created the container
+	released   bool // markReleased has had its answer
 }
 
 // take creates the node if there is none, and checks whether it is the first. After an
@@ -82,7 +86,7 @@ func (p *place) take(ctx context.Context, c *driver.Claim) error {
 			}
 			continue // its node was deleted meanwhile
 		}
-		var data string
+		var before node
 		if prev == "" {
 			if left, err := p.watchQueue(ctx); err != nil {
 				return err
@@ -102,10 +106,10 @@ func (p *place) take(ctx context.Context, c *driver.Claim) error {
 				delete(p.front, prev)
 				continue
 			}
-			data = node.data
+			before = node
 		}
 		if len(p.front) == 1 && prev != "" {
-			describe(c, data)
+			describe(c, before)
 		} else {
 			_, _ = p.holder(ctx, c, maps.Clone(p.front)) // the holder is only information for people
 		}
@@ -151,6 +155,7 @@ func (p *place) enqueue(ctx context.Context, c *driver.Claim) (alone bool, err e
 		}
 		made, parent := res[len(res)-2], res[len(res)-1]
 		p.node, p.zxid, p.front, p.turn = made.path, parent.changed, nil, turn{}
+		p.madeParent = p.madeParent || missing
 		return parent.children == 1, nil
 	}
 	return false, fmt.Errorf("%w: somebody removes %s as soon as it is made", driver.ErrUnavailable, p.parent)
@@ -183,7 +188,7 @@ func (p *place) free(ctx context.Context) (driver.State, error) {
 	again := p.asked
 	if again && p.node == "" && !p.s.gone() {
 		if err := p.find(ctx); err != nil {
-			p.s.st.pool.Retire(p.s) // the node ends with the session
+			p.s.pool.Retire(p.s) // the node ends with the session
 			return driver.Unknown, err
 		}
 	}
@@ -208,7 +213,7 @@ func (p *place) free(ctx context.Context) (driver.State, error) {
 		}
 		p.asked, again = true, true
 	}
-	p.s.st.pool.Retire(p.s)
+	p.s.pool.Retire(p.s)
 	return driver.Unknown, mapped(err, p.node)
 }
 
@@ -217,7 +222,11 @@ func (p *place) leave() {
 	p.left.Do(func() {
 		p.follow(nil)
 		p.s.uncarry(p)
-		p.s.st.pool.Leave(p.s)
+		if p.madeParent {
+			p.s.pruneLater(p.parent)
+		}
+		p.s.pool.Leave(p.s)
+		p.s.st.unreserve(p.s.pool, p.size)
 	})
 }
 
@@ -279,11 +288,14 @@ func (p *place) search(ctx context.Context) (node string, zxid int64, err error)
 }
 
 // describe sets the claim's Holder and Left from the data of the holder's node.
-func describe(c *driver.Claim, data string) {
-	if ms, owner, ok := strings.Cut(data, " "); ok {
+func describe(c *driver.Claim, holder node) {
+	if ms, owner, ok := strings.Cut(holder.data, " "); ok {
 		ms, _, _ = strings.Cut(strings.TrimSuffix(ms, revoked), "#")
 		if n, err := strconv.ParseInt(ms, 10, 64); err == nil {
 			c.Holder, c.Left = owner, time.Duration(n)*time.Millisecond
 		}
+	}
+	if holder.isReleased() { // wall clocks may differ, but Left is only information
+		c.Left = max(c.Left-max(time.Since(time.UnixMilli(holder.mtime)), 0), 0)
 	}
 }

@@ -190,7 +190,7 @@ func (p *place) holder(ctx context.Context, c *driver.Claim, all front) (bool, e
 			return false, mapped(err, p.parent)
 		case err == nil && node.ephemeral():
 			c.State = driver.Held
-			describe(c, node.data)
+			describe(c, node)
 			return true, nil
 		}
 		delete(all, first)

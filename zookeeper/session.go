@@ -22,12 +22,14 @@ import (
 type session struct {
 	ttlclass.Entry
 	*client
-	ttl time.Duration // the timeout that the servers set
+	ttl  time.Duration // the timeout that the servers set
+	pool *sessionPool  // nil if it is not for locks
 
-	mu      sync.Mutex
-	trust   trust
-	carried map[*place]bool // its locks
-	told    bool            // the locks know that the session has ended
+	mu         sync.Mutex
+	trust      trust
+	carried    map[*place]driver.Instant // its locks; for released ones, the end of MinHold
+	containers map[string]struct{}       // see pruneLater
+	told       bool                      // the locks know that the session has ended
 }
 
 // gone reports whether the session has ended, and its nodes with it.
@@ -60,7 +62,7 @@ func (s *session) heard(a *answer, quorum bool) {
 
 func (s *session) carry(p *place) {
 	s.mu.Lock()
-	s.carried[p] = true
+	s.carried[p] = driver.Instant{}
 	told := s.told
 	s.mu.Unlock()
 	if told {
@@ -117,13 +119,13 @@ func (st *store) connect(ctx context.Context, ttl, least time.Duration) (*sessio
 	defer c.mu.Unlock()
 	// Creating a session needs a quorum, so trust begins with the request for it.
 	return &session{
-		client: c, ttl: c.timeout, carried: make(map[*place]bool),
+		client: c, ttl: c.timeout, carried: make(map[*place]driver.Instant),
 		trust: trust{from: c.since, lag: 2 * st.o.Tick},
 	}, nil
 }
 
 // open creates the session for a TTL.
-func (st *store) open(ctx context.Context, ttl time.Duration) (*session, error) {
+func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration) (*session, error) {
 	s, err := st.connect(ctx, ttl, min(max(ttl/6, 300*time.Millisecond), longAnswer))
 	if err != nil {
 		return nil, err
@@ -132,6 +134,8 @@ func (st *store) open(ctx context.Context, ttl time.Duration) (*session, error) 
 		st.end(s)
 		return nil, fmt.Errorf("%w: the servers grant %v for a TTL of %v: it must be in whole milliseconds, and between their minSessionTimeout and maxSessionTimeout", driver.ErrUnsupported, s.ttl, ttl)
 	}
+	s.pool = pool
+	st.lastTTL.Store(int64(ttl))
 	st.bg.Go(s.keep)
 	return s, nil
 }
@@ -160,7 +164,21 @@ func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error
 }
 
 // end ends a session that has no locks and no waiters.
-func (st *store) end(s *session) { st.drop(s.client) }
+func (st *store) end(s *session) {
+	containers := s.takeContainers()
+	s.sendDeletes(containers[:min(len(containers), pruneBatch)]) // more would delay Close
+	st.drop(s.client)
+}
+
+// endAndWait is end, and waits a short time until the session's connection is closed.
+func (st *store) endAndWait(ctx context.Context, s *session) {
+	st.end(s)
+	select {
+	case <-s.over:
+	case <-time.After(longAnswer):
+	case <-ctx.Done():
+	}
+}
 
 // drop ends a session at the servers, in the background. Otherwise it would last until its
 // timeout, which starts again whenever the servers restart.
@@ -171,6 +189,10 @@ func (st *store) drop(c *client) { st.bg.Go(func() { c.end(st.life) }) }
 func (s *session) keep() {
 	tick := time.NewTicker(s.ttl / 8)
 	defer tick.Stop()
+	// A read each half tick gives every transaction a request to prove that is little more
+	// than two ticks old.
+	heartbeat := time.NewTicker(max(s.st.o.Tick/2, s.ttl/32))
+	defer heartbeat.Stop()
 	for last, changed := s.now(); ; {
 		select {
 		case <-changed:
@@ -183,9 +205,17 @@ func (s *session) keep() {
 				s.tell()
 			}
 			return
+		case <-heartbeat.C:
+			if last != nil && s.pool.Live(s) > 0 {
+				s.st.bg.Go(func() { _, _ = s.stat(s.ctx, s.st.o.Prefix) })
+			}
+			continue
 		case <-tick.C:
 		}
-		if last != nil && s.st.pool.Live(s) > 0 {
+		switch live := s.pool.Live(s); {
+		case live == 0 && s.pool != s.st.pool:
+			s.pool.Retire(s) // the peak that needed it is over
+		case live > 0 && last != nil:
 			// If the servers are far away, several may be under way at once.
 			s.st.bg.Go(func() { _ = s.barrier(s.ctx) })
 		}
@@ -235,7 +265,11 @@ func (s *session) confirm(ctx context.Context, claims []*driver.Claim) {
 		ops := []op{check(s.st.o.Prefix)}
 		for _, c := range claims {
 			p := c.Data.(*place)
-			ops = append(ops, checkVersion(p.node, p.turn.version))
+			version := p.turn.version
+			if c.Op == driver.Free {
+				version += releaseWrites
+			}
+			ops = append(ops, checkVersion(p.node, version))
 		}
 		res, err := s.multi(ctx, ops...)
 		if err == nil {

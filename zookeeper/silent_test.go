@@ -17,13 +17,14 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	ways := []*faultproxy.Proxy{proxyTo(t, z), proxyTo(t, z)}
 	const long = 60 * time.Second
-	l, other := lockerOn(t, []string{ways[0].Addr(), ways[1].Addr()}, options(z)), lockerOn(t, z.Addrs(), options(z))
+	l, st := withStore(t, []string{ways[0].Addr(), ways[1].Addr()}, options(z))
+	other := lockerOn(t, z.Addrs(), options(z))
 	held, err := other.Acquire(t.Context(), "n", lock.TTL(long))
 	must(t, err)
 	waiter := expect.InBackground(t, l, "n", lock.TTL(long))
 	within(t, 5*time.Second, "one waits", func() bool { return watches(t, z) == 1 })
 	way := ways[0]
-	if ways[1].Requests() > way.Requests() {
+	if ways[1].Addr() == st.resolver.first().addr {
 		way = ways[1]
 	}
 	before := way.Requests()

@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -12,16 +13,18 @@ import (
 
 type store struct {
 	o           Options
-	servers     []string
+	resolver    resolver
 	least, most time.Duration // bounds of a session's timeout
-	pool        ttlclass.Pool[*session]
+	pool        *sessionPool  // the first of pools, and usually the only one
+	lastTTL     atomic.Int64  // of the latest session for locks
 	pace        pace
 	bg          behind.Group    // connections, and sessions that are ending
 	life        context.Context // of everything in bg
 	stop        context.CancelFunc
 
-	mu   sync.Mutex
-	half *client // a session under way, whose caller gave up
+	mu    sync.Mutex
+	pools []*sessionPool
+	half  *client // a session under way, whose caller gave up
 }
 
 // Traits implements [driver.Store].
@@ -93,11 +96,15 @@ func (st *store) enter(ctx context.Context, c *driver.Claim) (*place, error) {
 	if old != nil && !old.s.gone() {
 		return old, nil
 	}
-	s, err := st.pool.Enter(ctx, c.TTL)
+	parent := st.queue(c.Name)
+	size := len(parent) + len(c.ID) + nodeOverhead
+	pool := st.reserve(size)
+	s, err := pool.Enter(ctx, c.TTL)
 	if err != nil {
+		st.unreserve(pool, size)
 		return old, err
 	}
-	p := &place{s: s, id: c.ID, others: c.Others, parent: st.queue(c.Name), lost: c.Lost}
+	p := &place{s: s, id: c.ID, others: c.Others, parent: parent, size: size, lost: c.Lost}
 	if old != nil {
 		old.leave()
 		p.asked = true // the servers may still have its node from the earlier session
@@ -120,11 +127,7 @@ func (st *store) free(ctx context.Context, c *driver.Claim) {
 	case p == nil:
 		c.State = driver.Gone
 	case c.Keep > 0:
-		if p.s.confirm(ctx, []*driver.Claim{c}); c.State == driver.Gone { // perhaps only for its holder, after Break
-			c.State, c.Err = p.free(ctx)
-			return
-		}
-		c.Left = max(p.s.ttl-p.s.age(), time.Millisecond)
+		p.keep(ctx, c)
 	default:
 		c.State, c.Err = p.free(ctx)
 	}
@@ -150,17 +153,19 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 // Close ends the sessions. If a lock was not freed because its work may still run, its
 // session is left to expire.
 func (st *store) Close() error {
-	for _, s := range st.pool.Close() {
-		if s.holds() {
-			s.finish(errClosed)
-		} else {
-			st.end(s)
-		}
-	}
 	st.mu.Lock()
-	half := st.half
+	pools, half := st.pools, st.half
 	st.half = nil
 	st.mu.Unlock()
+	for _, pool := range pools {
+		for _, s := range pool.Close() {
+			if s.holds() {
+				s.abandon()
+			} else {
+				st.end(s)
+			}
+		}
+	}
 	if half != nil {
 		st.drop(half)
 	}

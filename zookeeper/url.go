@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,8 +14,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 	"github.com/interlock-go/lock/internal/percent"
-	"github.com/interlock-go/lock/internal/ttlclass"
 	"github.com/interlock-go/lock/internal/urltls"
 )
 
@@ -92,9 +91,9 @@ func (o *Options) check() error {
 // No server and bad Options are [lock.ErrInvalid]; servers that do not answer are
 // [lock.ErrUnavailable].
 func New(ctx context.Context, servers []string, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	st, err := newStore(ctx, servers, o)
+	st, err := NewBackend(ctx, servers, o)
 	if err != nil {
-		return nil, fmt.Errorf("zookeeper: %w", err)
+		return nil, err
 	}
 	l, err := lock.New(st, opts...)
 	if err != nil {
@@ -103,7 +102,16 @@ func New(ctx context.Context, servers []string, o Options, opts ...lock.SetupOpt
 	return l, nil
 }
 
-func newStore(ctx context.Context, servers []string, o Options) (*store, error) {
+// NewBackend returns the store that [New] uses, for [lock.New].
+func NewBackend(ctx context.Context, servers []string, o Options) (driver.Store, error) {
+	st, err := newStore(ctx, servers, o, lookupAddrs)
+	if err != nil {
+		return nil, fmt.Errorf("zookeeper: %w", err)
+	}
+	return st, nil
+}
+
+func newStore(ctx context.Context, servers []string, o Options, lookup lookupFunc) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: a nil context", lock.ErrInvalid)
 	}
@@ -113,10 +121,12 @@ func newStore(ctx context.Context, servers []string, o Options) (*store, error) 
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	st := &store{o: o, servers: slices.Clone(servers)}
+	st := &store{o: o, resolver: resolver{lookup: lookup}}
 	st.life, st.stop = context.WithCancel(context.Background())
-	rand.Shuffle(len(st.servers), func(i, j int) { st.servers[i], st.servers[j] = st.servers[j], st.servers[i] })
-	st.pool = ttlclass.Pool[*session]{Most: maxClasses, Make: st.open, Usable: st.usable, End: st.end}
+	for _, i := range rand.Perm(len(servers)) {
+		st.resolver.hosts = append(st.resolver.hosts, &host{name: servers[i]})
+	}
+	st.pool = st.addPool()
 	if err := st.ask(ctx); err != nil {
 		go st.Close() //nolint:errcheck // it returns none, but waits for the servers' last answers
 		return nil, err
@@ -125,22 +135,30 @@ func newStore(ctx context.Context, servers []string, o Options) (*store, error) 
 }
 
 // ask creates the prefix's node, and finds the bounds of a session's timeout: the servers
-// cut each requested timeout to these.
+// cut each requested timeout to these. It has one session at a time, because a server
+// accepts only 60 connections from a host by default.
 func (st *store) ask(ctx context.Context) error {
+	if err := st.resolver.start(ctx, st.life); err != nil {
+		return err
+	}
 	longest, err := st.connect(ctx, maxTTL, longAnswer)
 	if err != nil {
 		return err
 	}
-	defer st.end(longest)
 	st.most = longest.ttl
-	if err := longest.makePath(ctx, st.o.Prefix); err != nil {
+	if err = st.checkStandalone(ctx, longest); err == nil && !checkup.IsReadOnly(ctx) {
+		err = longest.makePath(ctx, st.o.Prefix)
+	}
+	if err != nil {
+		st.end(longest)
 		return err
 	}
+	st.endAndWait(ctx, longest)
 	shortest, err := st.connect(ctx, 50*time.Millisecond, longAnswer)
 	if err != nil {
 		return err
 	}
-	st.end(shortest)
+	st.endAndWait(ctx, shortest)
 	st.least = max(6*st.o.Tick, shortest.ttl)
 	// If the bounds are the default multiples of a tick, they show its length.
 	if tick := shortest.ttl / 2; st.most == 20*tick && tick > st.o.Tick {
@@ -171,7 +189,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	st, err := newStore(ctx, u.Addrs("2181"), o)
+	st, err := newStore(ctx, u.Addrs("2181"), o, lookupAddrs)
 	if err != nil {
 		return nil, err
 	}

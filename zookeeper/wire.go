@@ -150,6 +150,7 @@ func (a *answer) texts() []string {
 type stat struct {
 	created  int64 // the transaction that created it: its czxid
 	changed  int64 // the transaction that last wrote it: its mzxid
+	mtime    int64 // when that was, in milliseconds since 1970 by the leader's clock
 	version  int32 // the number of writes
 	owner    int64 // its session, if it is ephemeral
 	children int32
@@ -157,7 +158,8 @@ type stat struct {
 
 func (a *answer) stat() (s stat) {
 	s.created, s.changed = a.long(), a.long()
-	a.take(8 + 8) // the times of both
+	a.long() // the time of its creation
+	s.mtime = a.long()
 	s.version = a.int()
 	a.take(4 + 4) // the versions of its children and its ACL
 	s.owner = a.long()

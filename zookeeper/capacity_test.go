@@ -1,0 +1,71 @@
+package zookeeper
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testserver"
+)
+
+// A session that ends with more than jute.maxbuffer of paths leaves a log that the server
+// cannot read.
+func TestServerRestartsAfterManyLocksExpire(t *testing.T) {
+	t.Parallel()
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	st := storeOn(t, z.Addrs(), options(z))
+	pathBytes := make(map[*session]int)
+	for i := range 1500 {
+		c := waiting(st, fmt.Sprint(i, strings.Repeat("/", 500)))
+		c.TTL = time.Minute
+		must(t, c.Take(t.Context()))
+		pathBytes[placeOf(c).s] += 4 + len(placeOf(c).node)
+	}
+	if len(pathBytes) > 5 {
+		t.Errorf("%d sessions for 2.4 MB of paths", len(pathBytes))
+	}
+	for s, n := range pathBytes {
+		if n > 512<<10 {
+			t.Errorf("a session owns %d bytes of paths", n)
+		}
+		s.finish(errClosed)
+		expire(t, z.Addrs()[0], s)
+	}
+	must(t, z.Kill())
+	must(t, z.Restart())
+	_, err := lockerOn(t, z.Addrs(), options(z)).Acquire(t.Context(), "n", lock.MaxWait(time.Minute))
+	must(t, err)
+}
+
+func TestContainersAndExtraSessionsAreRemoved(t *testing.T) {
+	t.Parallel()
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, KeepContainers: true})
+	l := lockerOn(t, z.Addrs(), options(z))
+	before := figure(t, z, "zk_znode_count")
+	var held []*lock.Handle
+	for i := range 400 {
+		h, err := l.Acquire(t.Context(), fmt.Sprint(i, strings.Repeat("/", 500)))
+		must(t, err)
+		held = append(held, h)
+	}
+	for _, h := range held {
+		must(t, h.Release(t.Context()))
+	}
+	within(t, 30*time.Second, "no container and one session is left", func() bool {
+		return figure(t, z, "zk_znode_count") == before && figure(t, z, "zk_global_sessions") == 1
+	})
+}
+
+// With one connection each, as many processes can run as maxClientCnxns allows.
+func TestOneConnectionIsEnough(t *testing.T) {
+	t.Parallel()
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Tick: 2 * time.Second, Settings: []string{"maxClientCnxns=1"}})
+	l := lockerOn(t, z.Addrs(), options(z))
+	h, err := l.Acquire(t.Context(), "n", lock.TTL(20*time.Second), lock.MaxWait(30*time.Second))
+	must(t, err)
+	_, err = lock.Inspect(t.Context(), l, "n")
+	must(t, err)
+	must(t, h.Release(t.Context()))
+}

@@ -1,0 +1,61 @@
+package zookeeper
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/checkup"
+	"github.com/interlock-go/lock/internal/expect"
+	"github.com/interlock-go/lock/internal/testserver"
+)
+
+func TestCheckupOfAStockServer(t *testing.T) {
+	t.Parallel()
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Stock: true})
+	examine := func(unchecked int) {
+		t.Helper()
+		st, err := expect.Open(checkup.ReadOnly(t.Context()), "zookeeper://ops:secret@"+z.Addrs()[0])
+		must(t, err)
+		all, err := st.(checkup.Patient).Checkup(t.Context())
+		if err != nil || len(all) != unchecked || slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Unchecked }) {
+			t.Errorf("%+v, %v; want %d skipped checks", all, err, unchecked)
+		}
+		must(t, st.Close())
+	}
+	examine(1) // conf
+	_, err := lockerOn(t, z.Addrs(), Options{User: "app", Password: "other"}).Acquire(t.Context(), "n")
+	must(t, err)
+	examine(2) // and the prefix, which belongs to app
+}
+
+func TestTwoStandaloneServersAreRefused(t *testing.T) {
+	t.Parallel()
+	o := testserver.ZooKeeperOptions{Own: true}
+	a, b := testserver.NeedZooKeeper(t, o), testserver.NeedZooKeeper(t, o)
+	for _, z := range []*testserver.ZooKeeper{a, b} {
+		lockerOn(t, append(z.Addrs(), proxyTo(t, z).Addr()), options(z)) // two addresses of one server
+	}
+	l, err := New(t.Context(), append(a.Addrs(), b.Addrs()...), options(a))
+	if err == nil {
+		must(t, l.Close())
+	}
+	if !errors.Is(err, lock.ErrUnsupported) || !strings.Contains(err.Error(), "one ensemble") {
+		t.Errorf("%v, want ErrUnsupported", err)
+	}
+}
+
+func TestCheckupFindsTwoEnsembles_Long(t *testing.T) {
+	t.Parallel()
+	o := testserver.ZooKeeperOptions{Members: 2, Tick: time.Second, Settings: []string{"localSessionsEnabled=true", "localSessionsUpgradingEnabled=true"}}
+	a, b := testserver.NeedZooKeeper(t, o), testserver.NeedZooKeeper(t, o)
+	for separate, addrs := range map[bool][]string{false: a.Addrs(), true: append(a.Addrs(), b.Addrs()...)} {
+		all, err := storeOn(t, addrs, options(a)).Checkup(t.Context())
+		if err != nil || slices.ContainsFunc(all, func(f checkup.Finding) bool { return f.Grave }) != separate {
+			t.Errorf("separate %v: %+v, %v", separate, all, err)
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package zookeeper
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+const (
+	// releaseMark begins the data of a lock that only MinHold keeps. The remaining time
+	// follows in place of the TTL. Earlier releases read the mark as that number's sign.
+	releaseMark = "+"
+	// releaseWrites is how often the mark is written. The resulting version can be mistaken
+	// neither for waits nor for the two writes of Revoke.
+	releaseWrites = 3
+)
+
+func (n node) isReleased() bool { return strings.HasPrefix(n.data, releaseMark) }
+
+// keep answers a Free with Keep: it marks the node as released, and renews the session.
+func (p *place) keep(ctx context.Context, c *driver.Claim) {
+	p.s.keepUntil(p, driver.Now().Add(c.Keep))
+	if err := p.markReleased(ctx, c.Keep); err != nil && !p.s.gone() {
+		c.Err = mapped(err, p.node)
+		return
+	}
+	if p.s.confirm(ctx, []*driver.Claim{c}); c.State == driver.Gone { // perhaps only for its holder, after Break
+		c.State, c.Err = p.free(ctx)
+		return
+	}
+	c.Left = max(p.s.ttl-p.s.ttl/100-p.s.age(), time.Millisecond)
+}
+
+func (p *place) markReleased(ctx context.Context, keep time.Duration) error {
+	if p.released {
+		return nil
+	}
+	data := releaseMark + strconv.FormatInt(keep.Milliseconds(), 10) + strings.TrimLeft(p.data, "0123456789")
+	ops := slices.Repeat([]op{write(p.node, data, anyVersion)}, releaseWrites)
+	ops[0] = write(p.node, data, p.turn.version)
+	_, err := p.s.multi(ctx, ops...)
+	// confirm finds out whether the node is gone, revoked, or marked by an earlier attempt.
+	if err != nil && !errors.Is(err, zk.ErrBadVersion) && !errors.Is(err, zk.ErrNoNode) {
+		return err
+	}
+	p.released = true
+	return nil
+}
+
+// keepUntil records when the MinHold of a released lock ends.
+func (s *session) keepUntil(p *place, until driver.Instant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, ok := s.carried[p]; ok {
+		s.carried[p] = until
+	}
+}
+
+// neededFor returns how long the session's locks must last without another renewal.
+func (s *session) neededFor() (longest time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, until := range s.carried {
+		if until.IsZero() {
+			return s.ttl
+		}
+		longest = max(longest, until.Left(driver.Now()))
+	}
+	return longest + longest/100 + slack
+}
+
+// abandon leaves a session with locks to expire. If only MinHold keeps them, it resumes the
+// session once more with the remaining time as its timeout. Should that fail, the locks
+// last for a whole TTL.
+func (s *session) abandon() {
+	l, _ := s.now()
+	s.finish(errClosed)
+	timeout := s.neededFor()
+	if l == nil || timeout >= s.ttl {
+		return
+	}
+	s.st.bg.Go(func() {
+		p, err := s.st.newProbe(s.st.life, l.server)
+		if err != nil {
+			return
+		}
+		defer p.close()
+		if _, err := p.greet(greeting{id: s.id, password: s.password, timeout: timeout}); err == nil {
+			_, _ = p.call(opPing, nil) // a follower reports the timeout of the last request to the leader
+		}
+	})
+}
