@@ -319,8 +319,7 @@ type lease struct {
 	path  string
 	info  fs.FileInfo // of the file with the flock
 
-	abandoned bool // nobody has used the file for a day
-	created   bool // the file had no record before this holder's
+	created bool // the file had no record before this holder's
 
 	mu       sync.Mutex // guards the fields below
 	flocked  *os.File   // nil once closed

@@ -56,7 +56,7 @@ func (l *lease) retireRecord() bool {
 		}
 		token = r.token
 	}
-	return l.created || l.abandoned || token <= l.store.now().UnixMicro()
+	return l.created || token <= l.store.now().UnixMicro()
 }
 
 // freeCounter opens the first counter whose flock is free, and takes the flock.

@@ -307,7 +307,7 @@ func (s *store) sweep() {
 			if err != nil {
 				continue
 			}
-			l := &lease{store: s, path: path, flocked: f, abandoned: true}
+			l := &lease{store: s, path: path, flocked: f}
 			_, _ = l.lock() // the file at the path may be another one by now
 			l.close()
 		}
