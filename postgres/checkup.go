@@ -2,7 +2,11 @@ package postgres
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -22,17 +26,28 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			return err
 		}
 		all = append(all, checkup.Slow(trip, lock.DefaultTTL)...)
-		// Most users do not see the state of a standby, nor what kind of client another one is.
-		rows, err := query(ctx, c, `SELECT current_setting('server_version_num'), current_setting('fsync'), current_setting('max_connections'),
-			(SELECT count(datid) FROM pg_stat_activity)::text,
-			(current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int))::text,
-			(SELECT count(*) FROM pg_locks)::text, current_setting('synchronous_standby_names'),
-			(SELECT count(*) FROM pg_stat_replication WHERE sync_state IS DISTINCT FROM 'async')::text,
-			(SELECT setting FROM pg_settings WHERE name = 'statement_timeout')`)
-		if err != nil || len(rows) != 1 {
-			return err
+		questions := []struct{ about, sql string }{
+			{"the server's version", "current_setting('server_version_num')"},
+			{"fsync", "current_setting('fsync')"},
+			{"max_connections", "current_setting('max_connections')"},
+			{"the number of connections", "count(datid) FROM pg_stat_activity"},
+			{"the size of the lock table", "current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int)"},
+			{"the number of locks", locksInTable},
+			{"synchronous_standby_names", "current_setting('synchronous_standby_names')"},
+			{"the standbys", "CASE WHEN bool_or(sync_state <> 'async') THEN 'sync' WHEN bool_or(sync_state IS NULL) THEN 'hidden' ELSE 'none' END FROM pg_stat_replication"},
+			{"statement_timeout", "setting FROM pg_settings WHERE name = 'statement_timeout'"},
 		}
-		r := rows[0]
+		r := make([]string, len(questions))
+		for i, q := range questions {
+			switch rows, err := query(ctx, c, "SELECT "+q.sql); {
+			case isCode(err, "42501"):
+				all = append(all, checkup.Unchecked("could not read "+q.about, err.Error(), "grant that permission, or run the check as a user who has it"))
+			case err != nil:
+				return err
+			case len(rows) == 1:
+				r[i] = rows[0][0]
+			}
+		}
 		number := func(i int) int { n, _ := strconv.Atoi(r[i]); return n }
 		if number(0) < 140000 {
 			found(false, "the server is older than version 14", "it does not end silent sessions, so after a power failure a host's locks stay until TCP gives up, which may take hours",
@@ -49,7 +64,10 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			found(true, r[5]+" locks are in a table for "+r[4], "when that is full no lock can be taken, and other statements fail, too",
 				"ALTER SYSTEM SET max_locks_per_transaction = 256 and restart the server")
 		}
-		if r[6] != "" && number(7) == 0 {
+		if r[6] != "" && r[7] == "hidden" {
+			all = append(all, checkup.Unchecked("could not read whether a connected standby is synchronous", "without one, locks with a fencing token are unavailable", "run the check as a member of pg_monitor"))
+		}
+		if r[6] != "" && r[7] == "none" {
 			found(true, "synchronous_standby_names is "+strconv.Quote(r[6])+", and no such standby is connected", "commits wait for it, and so does each lock with a fencing token",
 				"start the standby, or: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf()")
 		}
@@ -58,5 +76,38 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		}
 		return nil
 	})
-	return all, err
+	if err != nil {
+		return all, err
+	}
+	return append(all, st.checkPrimaries(ctx)...), nil
+}
+
+// checkPrimaries connects to every address, and reports if several servers would grant locks.
+func (st *store) checkPrimaries(ctx context.Context) (all []checkup.Finding) {
+	primaries := make(map[string]string) // addresses by serverID
+	reached := make(map[string]bool)
+	var at string
+	_, _ = st.dialOnce(ctx, dialling{
+		ttl:   time.Minute,
+		tried: func(addr string, loggedIn bool) { at, reached[addr] = addr, reached[addr] || loggedIn },
+		greet: func(ctx context.Context, c *pgconn.PgConn) error {
+			if id, err := primaryID(ctx, c); err == nil {
+				primaries[id] = at
+			}
+			return errOther
+		},
+	})
+	if len(primaries) > 1 {
+		all = append(all, checkup.Finding{
+			Grave: true, What: strings.Join(slices.Sorted(maps.Values(primaries)), " and ") + " are separate primaries",
+			Why:  "each has its own locks, so clients that reach different ones hold the same lock",
+			Mend: "list only one primary and its standbys; after a switchover, stop the old primary",
+		})
+	}
+	for _, addr := range slices.Sorted(maps.Keys(reached)) {
+		if !reached[addr] {
+			all = append(all, checkup.Unchecked("could not log in at "+addr, "if it is a second primary, it has its own locks", "make it reachable, or name only the other addresses"))
+		}
+	}
+	return all
 }

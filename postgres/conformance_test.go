@@ -10,10 +10,9 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-func TestConformance(t *testing.T) {
-	t.Run("direct", func(t *testing.T) { conform(t, false) })
-	t.Run("behind PgBouncer", func(t *testing.T) { conform(t, true) })
-}
+func TestConformance(t *testing.T) { conform(t, false) }
+
+func TestConformanceBehindPgBouncer_Long(t *testing.T) { conform(t, true) }
 
 func conform(t *testing.T, pooled bool) {
 	// The server knows of a holder only the name of its application, and ends a

@@ -1,11 +1,13 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,7 +21,8 @@ import (
 const patience = 5 * time.Second
 
 // connect makes a session, which the server ends after a silence of ttl.
-func (st *store) connect(ctx context.Context, ttl time.Duration, seated bool) (*session, error) {
+func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, error) {
+	older := st.pool.all()
 	s, err := st.greeted(ctx, ttl, "")
 	if err == nil && s.pooled() {
 		s, err = st.behindPooler(ctx, s)
@@ -36,8 +39,9 @@ func (st *store) connect(ctx context.Context, ttl time.Duration, seated bool) (*
 		_ = s.wire.Close()
 		return nil, mapped(err)
 	}
-	s.front, s.conn, s.seated = hijacked.Frontend, nil, seated
+	s.front, s.conn = hijacked.Frontend, nil
 	s.x.params = [][]byte{[]byte(s.mark)}
+	stopUnlessOn(s.server, older)
 	st.follow(s.timeline)
 	s.wire.settle(s.stirred)
 	go s.keep()
@@ -50,13 +54,16 @@ func (st *store) connect(ctx context.Context, ttl time.Duration, seated bool) (*
 func (st *store) greeted(ctx context.Context, ttl time.Duration, only string) (*session, error) {
 	mark := rand.Text()
 	s := &session{
-		st: st, ttl: ttl, idle: ttl, mark: mark, room: firstRoom, ready: make(map[string]bool), carried: make(map[int64]*hold),
-		used: driver.Now(), turn: make(chan struct{}, 1), over: make(chan struct{}), buried: make(chan struct{}),
+		st: st, ttl: ttl, mark: mark, room: firstRoom, ready: make(map[string]bool), carried: make(map[int64]*hold),
+		turn: make(chan struct{}, 1), over: make(chan struct{}), buried: make(chan struct{}),
 	}
 	var refused error
 	_, err := st.dial(ctx, dialling{ttl: ttl, only: only, made: func(w *wire) { s.wire = w }, greet: func(ctx context.Context, c *pgconn.PgConn) error {
 		s.conn = c
 		refused = s.greet(ctx)
+		if refused == nil && s.wire.chosen {
+			refused = s.requireWritable(ctx)
+		}
 		if refused == nil && !s.pooled() {
 			refused = s.settle(ctx)
 		}
@@ -74,10 +81,11 @@ func (st *store) greeted(ctx context.Context, ttl time.Duration, only string) (*
 // dialling has the parameters of dial. Only ttl is required.
 type dialling struct {
 	ttl    time.Duration
-	only   string                     // if set, the only address to try
-	notice pgconn.NoticeHandler       // receives the server's notices
-	made   func(*wire)                // called for each connection that is tried
-	greet  pgconn.ValidateConnectFunc // an error makes dial try the next server
+	only   string                           // if set, the only address to try
+	notice pgconn.NoticeHandler             // receives the server's notices
+	tried  func(addr string, loggedIn bool) // called before each dial, and again after a login
+	made   func(*wire)                      // called for each connection that is tried
+	greet  pgconn.ValidateConnectFunc       // an error makes dial try the next server
 }
 
 // dial connects to the first suitable server. If there are several it first tries the last
@@ -105,12 +113,16 @@ func (st *store) dialOnce(ctx context.Context, d dialling) (*pgconn.PgConn, erro
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = label(d.ttl)
 	}
-	servers, addresses := share(ctx, config)
+	servers, addresses := st.share(ctx, config)
 	primary := config.ValidateConnect
 	if primary == nil && servers > 1 {
 		primary = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
+	var right string
 	config.ValidateConnect = func(ctx context.Context, c *pgconn.PgConn) error {
+		if d.tried != nil {
+			d.tried(right, true)
+		}
 		if primary != nil {
 			var is *pgconn.NotPreferredError // prefer-standby returns it for a primary
 			if err := primary(ctx, c); err != nil && !errors.As(err, &is) {
@@ -123,7 +135,6 @@ func (st *store) dialOnce(ctx context.Context, d dialling) (*pgconn.PgConn, erro
 		return d.greet(ctx, c)
 	}
 	dial := config.DialFunc
-	var right string
 	config.DialFunc = func(ctx context.Context, network, at string) (net.Conn, error) {
 		if ctx.Value(connects{}) == nil { // a cancel request
 			if d.notice == nil {
@@ -134,7 +145,10 @@ func (st *store) dialOnce(ctx context.Context, d dialling) (*pgconn.PgConn, erro
 		if d.only != "" && d.only != at {
 			return nil, errOther
 		}
-		c, err := dial(ctx, network, at)
+		if d.tried != nil {
+			d.tried(at, false)
+		}
+		c, err := interruptible(ctx, func() (net.Conn, error) { return dial(ctx, network, at) }, func(c net.Conn) { _ = c.Close() })
 		if err != nil {
 			return nil, err
 		}
@@ -143,7 +157,7 @@ func (st *store) dialOnce(ctx context.Context, d dialling) (*pgconn.PgConn, erro
 		}
 		right = at
 		w := newWire(c)
-		w.at = at
+		w.at, w.chosen = at, primary != nil
 		if d.made != nil {
 			d.made(w)
 		}
@@ -153,9 +167,9 @@ func (st *store) dialOnce(ctx context.Context, d dialling) (*pgconn.PgConn, erro
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	switch {
-	case err == nil && *addresses > 1:
+	case err == nil && addresses > 1:
 		st.right = right
-	case err != nil:
+	case err == nil, d.only != "":
 		st.right = ""
 	}
 	return conn, err
@@ -173,37 +187,36 @@ var errNoCancel = errors.New("no cancel request is sent")
 // errOther is the error for an address that dial must not try.
 var errOther = errors.New("another address is tried")
 
-// share divides the time until ctx ends between the addresses, so that a silent server
-// leaves time for the next. It returns the number of servers in the configuration.
-// addresses is set once their names are looked up.
-func share(ctx context.Context, config *pgconn.Config) (servers int, addresses *int) {
-	most := config.ConnectTimeout
-	if most == 0 {
-		most = patience
-	}
-	named := map[string]bool{net.JoinHostPort(config.Host, strconv.Itoa(int(config.Port))): true}
+// share looks up the hosts, and divides the time until ctx ends between their addresses, so
+// that a silent server leaves time for the next. It returns the number of servers in the
+// configuration, and of their addresses.
+func (st *store) share(ctx context.Context, config *pgconn.Config) (servers, addresses int) {
+	named := map[pgconn.FallbackConfig]bool{{Host: config.Host, Port: config.Port}: true}
 	for _, f := range config.Fallbacks { // these include the same server without TLS
-		named[net.JoinHostPort(f.Host, strconv.Itoa(int(f.Port)))] = true
+		named[pgconn.FallbackConfig{Host: f.Host, Port: f.Port}] = true
 	}
-	servers = len(named)
-	addresses = new(int)
-	divide := func(each int) {
-		*addresses = max(*addresses, servers*each)
-		config.ConnectTimeout = most
-		if end, ok := ctx.Deadline(); ok {
-			config.ConnectTimeout = max(min(most, time.Until(end)/time.Duration(*addresses)), time.Millisecond)
+	var hosts []string
+	for server := range named {
+		if network, _ := pgconn.NetworkAddress(server.Host, server.Port); network == "tcp" && !slices.Contains(hosts, server.Host) {
+			hosts = append(hosts, server.Host)
 		}
 	}
-	divide(1)
-	lookup := config.LookupFunc
-	config.LookupFunc = func(ctx context.Context, host string) ([]string, error) { // pgx looks all hosts up before it dials the first
-		ctx, cancel := context.WithTimeout(ctx, config.ConnectTimeout)
-		defer cancel()
-		found, err := lookup(ctx, host)
-		divide(len(found))
-		return found, err
+	answers := st.resolver.resolveAll(ctx, st.life, config.LookupFunc, hosts)
+	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return answers[host].addrs, answers[host].err }
+	for server := range named {
+		addresses += max(len(answers[server.Host].addrs), 1)
 	}
-	return servers, addresses
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, patience)
+	if end, ok := ctx.Deadline(); ok {
+		config.ConnectTimeout = max(min(config.ConnectTimeout, time.Until(end)/time.Duration(addresses)), time.Millisecond)
+	}
+	return len(named), addresses
+}
+
+func closeConn(conn *pgconn.PgConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = conn.Close(ctx)
 }
 
 // seconds rounds d up to whole seconds, the system's unit, and to at least one.
@@ -213,7 +226,8 @@ func seconds(d time.Duration) time.Duration {
 
 // greet finds out what the server is and can do.
 func (s *session) greet(ctx context.Context) error {
-	const question = "SELECT pg_is_in_recovery(), current_setting('fsync'), pg_backend_pid(), CASE WHEN pg_is_in_recovery() THEN '' ELSE %s END, " + thisDatabase
+	const question = "SELECT pg_is_in_recovery(), current_setting('fsync'), pg_backend_pid(), CASE WHEN pg_is_in_recovery() THEN '' ELSE %s END, " +
+		thisDatabase + ", " + serverID + ", current_setting('max_locks_per_transaction')::int / 2"
 	row, err := ask(ctx, s.conn, fmt.Sprintf(question, timeline))
 	tokens := true
 	if isCode(err, "55000") { // Amazon Aurora hides its log unless logical replication is on
@@ -225,8 +239,8 @@ func (s *session) greet(ctx context.Context) error {
 		return fmt.Errorf("%w: the server is not PostgreSQL itself, and lacks functions that locks need: %w", driver.ErrUnsupported, err)
 	case err != nil:
 		return err
-	case len(row) != 5:
-		return fmt.Errorf("the server answered with %d values, not 5", len(row))
+	case len(row) != 7:
+		return fmt.Errorf("the server answered with %d values, not 7", len(row))
 	case string(row[0]) == "t":
 		return errReplica
 	}
@@ -239,7 +253,8 @@ func (s *session) greet(ctx context.Context) error {
 		s.can.fencing = driver.FencingDurable
 	}
 	s.pid, s.timeline, s.database = string(row[2]), string(row[3]), string(row[4])
-	s.sign = newSign(s.database)
+	s.server, s.sign = string(row[5]), newSign(s.database)
+	s.maxRoom, _ = strconv.Atoi(string(row[6]))
 	return nil
 }
 

@@ -29,6 +29,8 @@ type exchange struct {
 	sent   driver.Instant
 	rows   []string // the first value of each; "" for NULL
 	err    error    // from the server
+	probed bool     // probeIfOverdue has sent a Sync after it
+	skip   int      // how many answers to such Syncs are still to come
 }
 
 // run lets the server carry out what was written. The caller must have the turn, which ends
@@ -56,7 +58,7 @@ func (s *session) land(err error, took func(*session, error)) error {
 	return err
 }
 
-// exec carries out a statement from within took, before the turn ends.
+// exec carries out a statement without a time limit. The caller has the turn, and keeps it.
 func (s *session) exec() error {
 	err := s.send()
 	if err == nil {
@@ -159,10 +161,15 @@ func (s *session) bind(st *statement) {
 
 // prepare has the server know a statement.
 func (s *session) prepare(st *statement) {
-	if !s.ready[st.name] {
-		s.front.SendParse(&pgproto3.Parse{Name: st.name, Query: st.sql})
-		s.x.parsed = append(s.x.parsed, st.name)
+	if s.ready[st.name] || slices.Contains(s.x.parsed, st.name) {
+		return
 	}
+	sql := st.sql
+	if strings.HasSuffix(sql, onOurs) {
+		sql += s.writable
+	}
+	s.front.SendParse(&pgproto3.Parse{Name: st.name, Query: sql})
+	s.x.parsed = append(s.x.parsed, st.name)
 }
 
 func (s *session) send() error {
@@ -183,6 +190,9 @@ func (s *session) receive(ctx context.Context) error {
 	for {
 		m, err := s.front.Receive()
 		if errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil && !s.isSilent() {
+			if err := s.probeIfOverdue(); err != nil {
+				return err
+			}
 			continue
 		}
 		if err != nil {
@@ -206,10 +216,32 @@ func (s *session) receive(ctx context.Context) error {
 				return x.err // the session ends
 			}
 		case *pgproto3.ReadyForQuery:
+			if x.skip > 0 {
+				x.skip--
+				continue
+			}
+			if x.probed {
+				x.probed, x.skip = false, 1
+			}
 			x.parsed = nil // after an error some may not have been
 			return nil
 		}
 	}
+}
+
+// probeIfOverdue sends an empty request if a session with locks waits for an answer for too
+// long. A firewall that has dropped the connection, and the answer with it, resets it only
+// when more data comes; and no ping is sent while a statement is under way.
+func (s *session) probeIfOverdue() error {
+	s.mu.Lock()
+	alone := s.alone
+	s.mu.Unlock()
+	if alone || s.x.probed || isRecent(s.x.sent, tickMost) {
+		return nil
+	}
+	s.x.probed = true
+	s.front.SendSync(&pgproto3.Sync{})
+	return s.front.Flush()
 }
 
 // word returns a value as a string. It does not allocate for "t" and "f", the usual answers
@@ -238,7 +270,10 @@ func (s *session) finish(err error) error {
 	x := &s.x
 	if err == nil && (x.err == nil && x.ours && len(x.rows) == 0 || isCode(x.err, "26000")) { // another client's session does not know our statements
 		err = errPooler
-		s.st.proven.Store(false) // the pooler's mode has changed
+		s.st.proven.Store(false)              // the pooler's mode has changed
+		if s.writable != "" && x.err == nil { // more likely; the next session checks the pooler
+			err = errReadOnly
+		}
 	}
 	s.wire.end()
 	s.mu.Lock()
@@ -264,8 +299,11 @@ func (s *session) stirred() {
 	defer s.wire.end()
 	for {
 		m, err := s.front.Receive()
-		if e, is := m.(*pgproto3.ErrorResponse); is {
-			err = pgconn.ErrorResponseToPgError(e)
+		switch m := m.(type) {
+		case *pgproto3.ErrorResponse:
+			err = pgconn.ErrorResponseToPgError(m)
+		case *pgproto3.ReadyForQuery:
+			s.x.skip = max(s.x.skip-1, 0)
 		}
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded): // no more messages

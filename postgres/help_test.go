@@ -112,3 +112,17 @@ func locked(ctx context.Context, p *pgxpool.Pool, name string) (pids []int32, er
 	}
 	return pids, rows.Err()
 }
+
+// isLock returns the condition for a granted advisory lock in pg_locks.
+func isLock(number string) string {
+	return "l.locktype = 'advisory' AND l.granted AND " + isNumber(number) + " AND l.database = " + thisDatabase
+}
+
+// attemptOn returns an attempt for the lock "n" that has the session's turn.
+func attemptOn(t testing.TB, s *session, fenced bool) *attempt {
+	t.Helper()
+	must(t, s.enter(t.Context()))
+	w := &waiter{st: s.st, request: request{key: number(defaultPrefix, "n"), ttl: s.ttl, fenced: fenced}}
+	s.beginWait(w.key, false)
+	return &attempt{waiter: w, s: s, seen: new(history)}
+}

@@ -13,15 +13,14 @@ import (
 // sessions, so hold records which claim has a lock, and makes sure that only this claim
 // unlocks it, and once.
 type hold struct {
-	s       *session
-	key     int64 // the number of the lock
-	next    int64 // the number of the queue's lock; key for a claim that ignores the queue
-	shared  bool
-	owner   string
-	fenced  bool
-	keeps   bool // it keeps its place in line when a statement times out
-	crowded bool // its claim found no session to wait on
-	lost    func(error)
+	s      *session
+	key    int64 // the number of the lock
+	next   int64 // the number of the queue's lock; key for a claim that ignores the queue
+	shared bool
+	owner  string
+	fenced bool
+	waited bool // a waiter got it, so others are likely to be queued
+	lost   func(error)
 
 	// The rest is under s.mu.
 
@@ -30,8 +29,6 @@ type hold struct {
 	freeing bool // that statement unlocks
 	has     bool
 	beside  *hold // another reader on the session
-	first   bool  // in line: the session has next
-	quiet   bool  // its next timeouts stay out of the server's log
 	left    bool  // the claim has given it up: if a late answer brings the lock, it is unlocked at once
 	out     bool  // the session no longer counts it
 	token   int64
@@ -47,7 +44,7 @@ func newHold(s *session, c *driver.Claim) *hold {
 	if c.Queue || shared { // readers that ignore the queue could keep a waiting writer out for ever
 		next = queueOf(key)
 	}
-	return &hold{s: s, key: key, next: next, shared: shared, owner: c.Owner, fenced: c.Fenced, crowded: c.Data == crowded{}, lost: c.Lost}
+	return &hold{s: s, key: key, next: next, shared: shared, owner: c.Owner, fenced: c.Fenced, lost: c.Lost}
 }
 
 // isKnown reports whether the session has the claim's lock, or may have it and will not
@@ -61,18 +58,10 @@ func (h *hold) isKnown(c *driver.Claim) bool {
 	h.s.mu.Lock()
 	known, asked := h.has || h.asked && h.s.why != nil, h.asked
 	h.left = h.left || !known
-	steps := !known && !asked && h.first && h.s.why == nil
-	if steps {
-		h.asked, h.freeing, h.first = true, true, false
-		h.s.carry(h)
-	}
 	h.s.mu.Unlock()
 	switch {
 	case known:
 		return true
-	case steps:
-		h.s.st.bg.Go(func() { h.s.stepOut(h) })
-		c.Answer = driver.Answer{Err: errUnanswered}
 	case asked:
 		c.Answer = driver.Answer{Err: errUnanswered}
 	default:
@@ -90,42 +79,9 @@ func (h *hold) leave() {
 	out := h.out
 	h.out = true
 	h.s.mu.Unlock()
-	switch {
-	case out:
-	case h.s.seated:
-		h.s.st.seats.leave(h.s)
-	default:
-		h.s.st.pool.Leave(h.s)
+	if !out {
+		h.s.st.pool.leave(h.s)
 	}
-}
-
-// isWaiting reports whether the hold has a place in line that it can keep.
-func (h *hold) isWaiting() bool {
-	if h == nil || !h.keeps {
-		return false
-	}
-	h.s.mu.Lock()
-	defer h.s.mu.Unlock()
-	return !h.has && !h.left && h.err == nil && h.s.why == nil && !h.s.retired
-}
-
-func (h *hold) isFirst() bool {
-	h.s.mu.Lock()
-	defer h.s.mu.Unlock()
-	return h.first
-}
-
-// share lets another reader use the lock too. It returns nil if the lock is gone.
-func (h *hold) share(c *driver.Claim) *hold {
-	other := newHold(h.s, c)
-	h.s.mu.Lock()
-	defer h.s.mu.Unlock()
-	if !h.has || h.freeing || h.s.why != nil {
-		return nil
-	}
-	other.has = true
-	h.s.carry(other)
-	return other
 }
 
 // answer sets the claim's answer after a call. err is the error of the call, if any.
@@ -159,9 +115,6 @@ func (h *hold) answer(c *driver.Claim, err error) {
 // grant sets the answer for a claim that has its lock. s.mu is held.
 func (h *hold) grant(c *driver.Claim) {
 	c.Answer = driver.Answer{State: driver.Granted, Token: h.token, From: h.s.confirmed}
-	if h.s.idle < c.TTL {
-		c.Left = h.s.idle
-	}
 }
 
 // took handles the answer to a statement that locks or unlocks. The caller must have the
@@ -172,6 +125,7 @@ func (s *session) took(err error) {
 		err = fmt.Errorf("the server answered with %d rows, not %d", len(rows), len(holds))
 	}
 	var free, left []*hold
+	var passedOn *hold
 	s.mu.Lock()
 	for i, h := range holds {
 		freed, stays := h.freeing, true
@@ -186,8 +140,8 @@ func (s *session) took(err error) {
 			if h.err = nil; rows[i] == "f" {
 				h.err = driver.ErrTaken
 			}
-			if s.passed = nil; rows[i] == passed {
-				s.passed = h
+			if rows[i] == passed {
+				passedOn = h
 			}
 			s.drop(h)
 		case rows[i] == "f":
@@ -206,6 +160,9 @@ func (s *session) took(err error) {
 		}
 	}
 	s.mu.Unlock()
+	if passedOn != nil {
+		s.st.waiters.recordPassed(passedOn.key)
+	}
 	if len(free) > 0 {
 		s.writeLocks(free)
 		if err := s.exec(); err != nil {
@@ -241,7 +198,7 @@ func (h *hold) take(joined bool) {
 func (h *hold) free() {
 	h.freeing, h.deed = true, unlocks
 	if !h.shared {
-		if h.keeps {
+		if h.waited {
 			h.deed = passes
 		}
 		return
@@ -261,12 +218,11 @@ func (s *session) carry(h *hold) {
 	}
 	s.carried[h.key] = h
 	s.riders++
-	s.used = driver.Now()
 }
 
 // drop records that the session does not have a lock. s.mu is held.
 func (s *session) drop(h *hold) {
-	h.has, s.used = false, driver.Now()
+	h.has = false
 	first := s.carried[h.key]
 	for at := &first; *at != nil; at = &(*at).beside {
 		if *at != h {

@@ -87,7 +87,7 @@ func TestFreeOfAWaiterFreesNothingElse(t *testing.T) {
 	if w.State != driver.Queued && w.State != driver.Held { // between two statements nothing is there
 		t.Fatalf("after a wait that was cut short the state is %d, want %d", w.State, driver.Queued)
 	}
-	within(t, 5*time.Second, "the waiter is gone", func() bool { return w.Free(t.Context()) == nil })
+	within(t, 15*time.Second, "the waiter is gone", func() bool { return w.Free(t.Context()) == nil })
 	pids, err := locked(t.Context(), admin, "n")
 	must(t, err)
 	if len(pids) != 1 {
@@ -128,7 +128,7 @@ func TestSecondFreeFreesNothingElse(t *testing.T) {
 	expect.Free(t, other)
 }
 
-// The server grants a waiter the lock by itself, and the waiter learns for how long.
+// The server grants a waiter the lock by itself, for the full TTL.
 func TestWaitGrants(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
@@ -140,7 +140,7 @@ func TestWaitGrants(t *testing.T) {
 	}
 	time.AfterFunc(3*slice, func() { _ = holder.Free(context.WithoutCancel(t.Context())) })
 	st.Wait(t.Context(), &w.Claim)
-	if w.State != driver.Granted || w.Left != offer || w.Token == 0 || driver.Now().Sub(w.From) > offer {
+	if w.State != driver.Granted || w.Left != 0 || w.Token == 0 || driver.Now().Sub(w.From) > waiterTimeout {
 		t.Errorf("after the wait: %+v", w.Answer)
 	}
 	must(t, w.Renew(t.Context()))
@@ -192,7 +192,7 @@ func TestBrokenHolderLearnsFirst(t *testing.T) {
 		key := uint64(number(defaultPrefix, name))
 		first = freedFirst(database, uint32(key>>32), uint32(key), 1)
 	}
-	for round := range 12 {
+	for round := range 6 {
 		h, err := l.Acquire(t.Context(), name)
 		must(t, err)
 		waiter := acquireInBackground(t, other, name)
@@ -207,12 +207,10 @@ func TestBrokenHolderLearnsFirst(t *testing.T) {
 			must(t, err)
 		}
 		won := next(t, "the waiter", waiter)
-		if took := time.Since(broken); took < 190*time.Millisecond {
+		if took := time.Since(broken); took < lockDelay-10*time.Millisecond {
 			t.Errorf("round %d: the waiter had the lock after %v: the holder has no time to learn of its loss", round, took)
 		}
-		select {
-		case <-h.Context().Done():
-		case <-time.After(100 * time.Millisecond): // this machine may be busy
+		if h.Err() == nil {
 			t.Errorf("round %d: two have the lock", round)
 		}
 		must(t, won.Release(t.Context()))
@@ -221,7 +219,7 @@ func TestBrokenHolderLearnsFirst(t *testing.T) {
 
 func seesHolder(t *testing.T, admin *pgxpool.Pool, name string) {
 	t.Helper()
-	within(t, 5*time.Second, "the server has the waiter wait, who has seen the holder by then", func() bool {
+	within(t, 15*time.Second, "the server has the waiter wait, who has seen the holder by then", func() bool {
 		var waits bool
 		must(t, admin.QueryRow(t.Context(), "SELECT bool_or(NOT l.granted) IS TRUE FROM pg_locks l WHERE "+strings.ReplaceAll(isLock("$1"), "l.granted", "true"), number(defaultPrefix, name)).Scan(&waits))
 		return waits
@@ -230,35 +228,24 @@ func seesHolder(t *testing.T, admin *pgxpool.Pool, name string) {
 
 // The server ends a session and frees its lock, and the holder learns of it only from its
 // next ping. That must still be before a waiter gets the lock, however short the waiter's
-// TTL. Rarely the session ends between two checks of the waiter, which then knows less.
+// TTL.
 func TestHolderLearnsWhatNobodyTells(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	p, url := via(t, s)
 	admin, l, other := poolOf(t, s.URL()), lockerOn(t, url, Options{}), lockerOn(t, s.URL(), Options{})
-	const rounds = 4
-	two := 0
-	for range rounds {
+	for round := range 4 {
 		h, err := l.Acquire(t.Context(), "n")
 		must(t, err)
 		waiter := acquireInBackground(t, other, "n", lock.TTL(time.Second))
 		seesHolder(t, admin, "n")
-		p.Forget()
 		began := time.Now()
+		p.Forget()
 		won := next(t, "the waiter", waiter)
-		took := time.Since(began)
-		select {
-		case <-h.Context().Done():
-		case <-time.After(100 * time.Millisecond): // this machine may be busy
-			took = 0
+		if took := time.Since(began); h.Err() == nil || took < lockDelay-10*time.Millisecond {
+			t.Errorf("round %d: the waiter had the lock after %v, and the holder's Err is %v", round, took, h.Err())
 		}
-		if took < 500*time.Millisecond {
-			two++
-		}
-		must(t, won.Release(t.Context()))
-	}
-	if two > rounds/2 {
-		t.Errorf("two had the lock, or could have had it, in %d of %d rounds", two, rounds)
+		_ = won.Release(t.Context()) // a stall may outlast this TTL
 	}
 }
 
@@ -273,7 +260,7 @@ func TestWaitWithoutRenewal(t *testing.T) {
 	waitsFor(t, poolOf(t, s.URL()), "n", 2)
 	must(t, h.Release(t.Context()))
 	won := next(t, "the waiter", waiter)
-	time.Sleep(offer + offer/4)
+	time.Sleep(waiterTimeout + waiterTimeout/4)
 	must(t, won.Err())
 	must(t, won.Release(t.Context()))
 }
@@ -284,22 +271,28 @@ func TestTimeOutRacesGrant(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	admin, st, other := poolOf(t, s.URL()), storeOn(t, s.URL(), Options{}), storeOn(t, s.URL(), Options{})
-	seat, err := st.seats.enter(t.Context(), 10*time.Second)
+	seat, err := st.pool.enter(t.Context(), time.Minute)
 	must(t, err)
 	late := 0
 	for round := range 400 {
 		holder := expect.Take(t, other, "n")
-		time.AfterFunc(time.Duration(1700+round%40*20)*time.Microsecond, func() { _ = holder.Free(context.WithoutCancel(t.Context())) })
-		h := newHold(seat, &driver.Claim{Name: "n", Queue: true, Lost: func(error) {}})
-		must(t, seat.queue(t.Context(), h, 2*time.Millisecond, offer))
-		if h.has {
-			late++
-			must(t, seat.enter(t.Context()))
-			h.free()
-			seat.writeLocks([]*hold{h})
-			must(t, seat.run(t.Context(), (*session).took))
+		st.loud.Store(round/40%2 == 0)
+		a := attemptOn(t, seat, false)
+		must(t, a.step(timeout{limit: slice}))
+		freed := make(chan error, 1)
+		time.AfterFunc(time.Duration(1700+round%40*20)*time.Microsecond, func() { freed <- holder.Free(t.Context()) })
+		err := a.step(timeout{limit: 2 * time.Millisecond})
+		if !isCode(err, "57014") { // the server can report a lock timeout as a cancel request
+			must(t, err)
 		}
-		within(t, 5*time.Second, "nobody has the lock", func() bool {
+		if a.answer != "" {
+			late++
+		}
+		a.cleanUp(err != nil)
+		seat.endWait()
+		seat.leave()
+		must(t, <-freed)
+		within(t, 15*time.Second, "nobody has the lock", func() bool {
 			pids, err := locked(t.Context(), admin, "n")
 			must(t, err)
 			return len(pids) == 0

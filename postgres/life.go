@@ -24,9 +24,8 @@ const (
 	// lost. So a holder learns of it within learns ticks.
 	tickMost = 300 * time.Millisecond
 	learns   = 3
-	// A shared session ends if it had no lock for so long. A serverless Postgres can pause
-	// only when no session is left.
-	unused = time.Minute
+	// maxPingInterval keeps proxies with an idle timeout from dropping a session without locks.
+	maxPingInterval = 5 * time.Second
 )
 
 func margin(ttl time.Duration) time.Duration { return ttl/100 + slack }
@@ -56,11 +55,6 @@ func (s *session) spent() bool {
 // tick returns how often keep checks the session.
 func (s *session) tick() time.Duration { return min(s.ttl/10, tickMost) }
 
-// heeds returns how long the session waits, as the first in line, for a holder to learn that
-// the server has ended its session. The holder's TTL may be longer than that of the session,
-// which must not itself run out meanwhile.
-func (s *session) heeds() time.Duration { return min(learns*tickMost, s.ttl*3/5) }
-
 // silent reports whether an answer is late. Perhaps only the connection is dead, so new
 // locks go to another one. The session's own locks are safe for as long as they are
 // trusted. Ticks are counted, not time: on an overloaded machine both the ticks and the
@@ -87,32 +81,22 @@ func (s *session) keep() {
 		}
 		s.mu.Lock()
 		s.ticks++
-		silent, alone, busy, abandoned := s.silent(), s.alone, s.busy, s.abandoned
-		retire := silent && !s.retired
+		silent, alone, busy, queued, abandoned := s.silent(), s.alone, s.busy, s.queued, s.abandoned
 		s.retired = s.retired || silent
-		useless := !s.seated && s.riders == 0 && driver.Now().Sub(s.used) > unused
-		age, due := driver.Now().Sub(s.confirmed), s.idle/3
+		age, due := driver.Now().Sub(s.confirmed), min(s.ttl/3, maxPingInterval)
 		if s.riders > 0 {
 			due = s.tick() * 3 / 2
 		}
 		s.mu.Unlock()
-		if retire && !s.seated {
-			s.st.pool.Retire(s)
-		}
+		s.st.pool.expire(s)
 		switch {
 		case silent && alone:
 			s.stop(errSilent, false)
 			return
-		case age >= s.ttl-margin(s.ttl) && !(alone && busy): // a waiter's statement may last
+		case age >= s.ttl-margin(s.ttl) && !(alone && (busy || queued)): // a waiter's statement may last
 			s.stop(errRanOut, false)
 			return
-		case s.seated && s.st.seats.dismiss(s):
-			s.end(errClosed)
-			return
-		case useless:
-			s.st.pool.Retire(s) // this ends it, unless a caller has just begun to use it
-			continue
-		case abandoned || age < due:
+		case abandoned || queued || age < due:
 			continue
 		}
 		select {
@@ -135,7 +119,7 @@ func (s *session) stop(why error, gone bool) {
 		return
 	}
 	s.why, s.ended = why, driver.Now()
-	s.gone = gone || len(s.carried) == 0
+	s.gone = gone || len(s.carried) == 0 && !s.queued
 	carried := s.carried
 	s.carried = nil
 	var lost, left []*hold
@@ -158,11 +142,7 @@ func (s *session) stop(why error, gone bool) {
 		h.lost(fmt.Errorf("%w: %w", driver.ErrSessionEnded, why))
 	}
 	_ = s.wire.Close()
-	if s.seated {
-		s.st.seats.forget(s)
-	} else {
-		s.st.pool.Retire(s)
-	}
+	s.st.pool.remove(s)
 	for _, h := range left {
 		h.leave()
 	}
@@ -198,8 +178,8 @@ func (st *store) endHolder(dead *session) (n string, err error) {
 	ctx, cancel := context.WithTimeout(st.life, patience)
 	defer cancel()
 	sign := strconv.FormatInt(dead.sign, 10)
-	if s := st.ready(dead.ttl); s != nil {
-		defer st.pool.Leave(s)
+	if s := st.pool.ready(dead.ttl); s != nil {
+		defer st.pool.leave(s)
 		return s.value(ctx, endHolder, sign)
 	}
 	err = st.aside(ctx, func(c *pgconn.PgConn) error {

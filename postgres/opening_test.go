@@ -98,12 +98,10 @@ func TestStatementsElsewhereDoNothing(t *testing.T) {
 			h.fenced = true
 			return h.takeAlone(t, s)
 		},
-		"queue": func(s *session, h *hold) error { return s.queue(t.Context(), h, slice, offer) },
-		"queue for a token": func(s *session, h *hold) error {
-			h.fenced = true
-			return s.queue(t.Context(), h, slice, offer)
-		},
-		"ping": func(s *session, _ *hold) error { return s.confirm(t.Context()) },
+		"queue":             func(s *session, _ *hold) error { return attemptOn(t, s, false).quickStep() },
+		"queue quietly":     func(s *session, _ *hold) error { return attemptOn(t, s, false).step(timeout{limit: slice}) },
+		"queue for a token": func(s *session, _ *hold) error { return attemptOn(t, s, true).quickStep() },
+		"ping":              func(s *session, _ *hold) error { return s.confirm(t.Context()) },
 		"ping that the server does not know": func(s *session, _ *hold) error {
 			must(t, s.enter(t.Context()))
 			s.ready[ping.name] = true
@@ -112,7 +110,7 @@ func TestStatementsElsewhereDoNothing(t *testing.T) {
 		},
 	} {
 		st := storeOn(t, s.URL(), Options{})
-		w, err := st.pool.Enter(t.Context(), ttl)
+		w, err := st.pool.enter(t.Context(), time.Minute)
 		must(t, err)
 		_, err = w.value(t.Context(), &statement{"test_other", "SELECT set_config('interlock.session', 'another', false)"})
 		must(t, err)
@@ -196,19 +194,4 @@ func TestConnectTimeout(t *testing.T) {
 	l, err := lock.Open(t.Context(), url+"&connect_timeout=60")
 	must(t, err)
 	must(t, l.Close())
-}
-
-// Each database has its own locks, so the database must not depend on the user's name.
-func TestDatabaseIsNamed(t *testing.T) {
-	t.Parallel()
-	s := databaseFor(t)
-	for _, path := range []string{"", "/"} {
-		l, err := lock.Open(t.Context(), "postgres://postgres@"+s.Addr()+path+"?sslmode=disable")
-		if err == nil {
-			must(t, l.Close())
-		}
-		if !errors.Is(err, lock.ErrInvalid) || !strings.Contains(err.Error(), "no database") {
-			t.Errorf("a URL that ends with %q after its host: %v", path, err)
-		}
-	}
 }

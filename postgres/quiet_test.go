@@ -49,9 +49,9 @@ func TestUnusedSessionEnds(t *testing.T) {
 	held, other := expect.Take(t, st, "n"), expect.Take(t, st, "other")
 	on := held.Data.(*hold).s
 	age := func() {
-		on.mu.Lock()
-		defer on.mu.Unlock()
-		on.used = on.used.Add(-unused)
+		st.pool.mu.Lock()
+		defer st.pool.mu.Unlock()
+		on.idleSince = on.idleSince.Add(-maxIdle)
 	}
 	expect.Free(t, other)
 	age()

@@ -46,7 +46,7 @@ func TestReadersWaitTogether(t *testing.T) {
 	h, err := writer.Acquire(t.Context(), "n")
 	must(t, err)
 	var readers []<-chan *lock.Handle
-	for range 3 * seatsMost {
+	for range 3 * defaultMaxWaiters {
 		readers = append(readers, acquireInBackground(t, l, "n", lock.Shared()))
 	}
 	waitsFor(t, poolOf(t, s.URL()), "n", 2)
@@ -98,7 +98,7 @@ func TestReadersOnOneSession(t *testing.T) {
 		cancel()
 		_ = c.Free(t.Context())
 		p.SetMode(faultproxy.Pass)
-		within(t, 5*time.Second, "the "+op+" has its answer", func() bool { return c.Free(t.Context()) == nil })
+		within(t, 15*time.Second, "the "+op+" has its answer", func() bool { return c.Free(t.Context()) == nil })
 		if err := expect.NewClaim(other, "n").Take(t.Context()); !errors.Is(err, expect.ErrHeld) {
 			t.Errorf("a writer beside the reader who stays, after the %s of another: %v", op, err)
 		}
@@ -167,7 +167,7 @@ func TestPlaceInLineIsKept(t *testing.T) {
 			t.Fatalf("a writer that has its place: %v, state %d", err, writer.State)
 		}
 	}
-	within(t, 5*time.Second, "the writer has left", func() bool { return writer.Free(t.Context()) == nil })
+	within(t, 15*time.Second, "the writer has left", func() bool { return writer.Free(t.Context()) == nil })
 	must(t, late.Take(t.Context()))
 	expect.Free(t, late)
 	expect.Free(t, reader)

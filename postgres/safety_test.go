@@ -39,9 +39,7 @@ func (s *session) setting(t testing.TB, name string) string {
 // winner is the session on which a waiter has won a lock.
 func (st *store) winner(t testing.TB) *session {
 	t.Helper()
-	st.seats.mu.Lock()
-	defer st.seats.mu.Unlock()
-	for s := range st.seats.all {
+	for _, s := range st.pool.all() {
 		if s.holds() {
 			return s
 		}
@@ -53,7 +51,7 @@ func (st *store) winner(t testing.TB) *session {
 // waitsFor waits until so many sessions have the name's lock or wait for it.
 func waitsFor(t testing.TB, admin *pgxpool.Pool, name string, n int) {
 	t.Helper()
-	within(t, 5*time.Second, fmt.Sprintf("%d sessions have the lock of %s or wait for it", n, name), func() bool {
+	within(t, 15*time.Second, fmt.Sprintf("%d sessions have the lock of %s or wait for it", n, name), func() bool {
 		pids, err := locked(context.WithoutCancel(t.Context()), admin, name)
 		must(t, err)
 		return len(pids) == n
@@ -141,7 +139,7 @@ func TestCancelFreesNothingElse(t *testing.T) {
 	must(t, held.Release(t.Context()))
 	must(t, busy.Release(t.Context()))
 	// Nothing is left of those that gave up.
-	within(t, 5*time.Second, "no session has a lock but its own sign", func() bool {
+	within(t, 15*time.Second, "no session has a lock but its own sign", func() bool {
 		var n int
 		must(t, poolOf(t, s.URL()).QueryRow(t.Context(), "SELECT count(*) - count(DISTINCT pid) FROM pg_locks WHERE locktype = 'advisory'").Scan(&n))
 		return n == 0

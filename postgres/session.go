@@ -13,20 +13,19 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/ttlclass"
 )
 
 // session is one of the Locker's connections, with its locks. One statement is under way
 // at a time, and its result is known before the next is sent.
 type session struct {
-	ttlclass.Entry
+	poolEntry
 	st       *store
 	ttl      time.Duration
-	seated   bool  // it is for a waiter, and for the lock that the waiter gets
-	guests   int   // how many other readers share it; under seats.mu
-	passed   *hold // the lock that it freed last, if others were waiting for it; read only while the session rests
 	can      ability
 	pid      string // the server's process id
+	server   string // see serverID
+	writable string // an SQL condition, or empty: see requireWritable
+	maxRoom  int    // the most room that it keeps for longer than roomFor
 	database string // the database's oid
 	timeline string // of the server's log, in hexadecimal
 	mark     string // the server's session is recognized by it: see markSetting
@@ -42,9 +41,8 @@ type session struct {
 	buried chan struct{}   // closed when the server has freed all its locks
 
 	mu        sync.Mutex
-	idle      time.Duration   // the silence after which the server ends the session
 	confirmed driver.Instant  // when the last answered statement was sent
-	used      driver.Instant  // when a lock was last taken or freed
+	queued    bool            // a waiter has the turn, and may have locks that are not in carried
 	busy      bool            // a statement is under way
 	ticks     int             // ticks of keep since it was sent, less those that it may take
 	lasts     int             // the ticks that the next statement may take
@@ -52,6 +50,7 @@ type session struct {
 	retired   bool            // it takes no new locks, since it was silent for too long
 	abandoned bool            // it is left to expire
 	room      int             // how many locks it may take before it checks the server's lock table again
+	counted   driver.Instant  // when it last checked that
 	carried   map[int64]*hold // the locks that it has or has asked for, by number: the server would grant them again. Readers of one lock are a chain
 	riders    int             // the number of holds in carried
 	why       error           // why it ended; nil while it lives
@@ -68,6 +67,10 @@ type ability struct {
 // firstRoom is how many locks a new session may take before it checks the server's lock
 // table.
 const firstRoom = 4
+
+// roomFor is how long a session relies on a check of the lock table. After that, others may
+// have used the entries that it has freed.
+const roomFor = 100 * time.Millisecond
 
 // do takes and frees locks for claims, whose holds are on this session.
 func (s *session) do(ctx context.Context, claims []*driver.Claim) {
@@ -90,17 +93,20 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 		return
 	}
 	var kept, held, replicated []*driver.Claim
+	pinned := false
 	for _, c := range claims {
 		if c.Op == driver.Free && c.Keep > 0 {
 			kept = append(kept, c)
 			continue
 		}
 		h := c.Data.(*hold)
-		if h.answer(c, err); c.State == driver.Held && h.crowded {
-			s.st.seats.squeeze(ctx, s, c)
+		if !pinned && c.Op == driver.Take && !c.Queue {
+			pinned = true
+			s.st.pool.join(s, 1) // no waiter may take the session before tellLeft
 		}
+		h.answer(c, err)
 		switch {
-		case c.State == driver.Granted && c.Data.(*hold).standby: // squeeze may have made another hold
+		case c.State == driver.Granted && h.standby:
 			replicated = append(replicated, c)
 		case c.State == driver.Held && !c.Queue && c.Holder == "":
 			held = append(held, c)
@@ -119,6 +125,9 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 	}
 	if len(held) > 0 {
 		s.tellLeft(ctx, held)
+	}
+	if pinned {
+		s.st.pool.leave(s)
 	}
 }
 
@@ -214,7 +223,10 @@ func (s *session) makeRoom(ctx context.Context, claims []*driver.Claim) error {
 		}
 	}
 	s.mu.Lock()
-	enough := s.room >= n
+	if s.room > s.maxRoom && !isRecent(s.counted, roomFor) {
+		s.room = s.maxRoom
+	}
+	enough := n == 0 || s.room >= n
 	s.mu.Unlock()
 	if enough {
 		return nil
@@ -228,26 +240,20 @@ func (s *session) makeRoom(ctx context.Context, claims []*driver.Claim) error {
 		return errors.Join(errFull, err)
 	}
 	s.mu.Lock()
-	s.room = more
+	s.room, s.counted = more, driver.Now()
 	s.mu.Unlock()
 	return nil
 }
 
 // tellLeft sets Left for locks of other sessions: how long these outlive their holders.
 func (s *session) tellLeft(ctx context.Context, claims []*driver.Claim) {
-	keys := []byte{'{'}
+	keys := make([]int64, len(claims))
 	for i, c := range claims {
-		if i > 0 {
-			keys = append(keys, ',')
-		}
-		keys = strconv.AppendInt(keys, number(s.st.o.Prefix, c.Name), 10)
+		keys[i] = number(s.st.o.Prefix, c.Name)
 	}
-	rows, err := s.rows(ctx, whose, string(keys)+"}")
-	if err != nil || len(rows) != len(claims) {
-		return // it is only information for people
-	}
+	table, _ := s.lookUp(ctx, keys) // it is only information for people
 	for i, c := range claims {
-		c.Left = left(rows[i])
+		c.Left = table.locks[keys[i]].ttl
 	}
 }
 
@@ -265,39 +271,21 @@ func (s *session) renew(ctx context.Context, claims []*driver.Claim) {
 		case !h.has:
 			c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 		default:
-			h.grant(c) // the server may have refused the ping, and its timeout is then as short as before
+			h.grant(c)
 		}
 	}
 }
 
-// confirm pings the server, which restarts the session's timeout. For a session with
-// locks that is the TTL.
+// confirm pings the server, which restarts the session's timeout.
 func (s *session) confirm(ctx context.Context) error {
 	if err := s.enter(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	s.alone = s.riders == 0
-	idle := s.ttl
-	if s.seated && s.alone {
-		idle = min(offer, idle) // a stopped client's session may still get a lock, or become the first in line
-	}
 	s.mu.Unlock()
-	s.write(ping, s.timeOut(), millis(idle))
-	return s.run(ctx, func(s *session, err error) {
-		if err == nil {
-			s.setIdle(idle)
-		}
-	})
-}
-
-// setIdle records after which silence the server ends the session.
-func (s *session) setIdle(d time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.can.clock {
-		s.idle = d
-	}
+	s.write(ping, s.timeOut(), millis(s.ttl))
+	return s.run(ctx, func(*session, error) {})
 }
 
 func (s *session) timeOut() string {

@@ -11,13 +11,19 @@ import (
 // first part, so whoever gets one of the session's other locks can see that the session
 // is gone.
 func newSign(database string) int64 {
-	oid, _ := strconv.ParseUint(database, 10, 32)
 	for {
-		sign := rand.Int64N(1 << 62)
-		if freedFirst(uint32(oid), uint32(sign>>31), uint32(sign&(1<<31-1)), 2) {
+		if sign := rand.Int64N(1 << 62); isSign(database, sign) {
 			return sign
 		}
 	}
+}
+
+// isSign tells signs from the two-number locks of other programs, whose numbers are rarely
+// both large. A mistake costs one needless lock delay.
+func isSign(database string, sign int64) bool {
+	oid, _ := strconv.ParseUint(database, 10, 32)
+	key1, key2 := uint32(sign>>31), uint32(sign&(1<<31-1))
+	return min(key1, key2) >= 1<<10 && freedFirst(uint32(oid), key1, key2, 2)
 }
 
 // freedFirst reports whether the advisory lock of two numbers is in the first part, both

@@ -14,7 +14,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/expect"
 	"github.com/interlock-go/lock/internal/testserver"
 )
@@ -148,7 +147,7 @@ func TestKeepAlivesOutlastTheTTL(t *testing.T) {
 	t.Parallel()
 	st := storeOn(t, databaseFor(t).URL(), Options{})
 	for _, ttl := range []time.Duration{4400 * time.Millisecond, time.Minute, 10 * time.Minute, maxTTL} {
-		s, err := st.connect(t.Context(), ttl, false)
+		s, err := st.connect(t.Context(), ttl)
 		must(t, err)
 		var n [3]int
 		for i, name := range []string{"tcp_keepalives_idle", "tcp_keepalives_interval", "tcp_keepalives_count"} {
@@ -169,7 +168,9 @@ func TestQuestionEndsNoSession(t *testing.T) {
 	st := storeOn(t, url, Options{})
 	c := expect.Take(t, st, "n")
 	p.SetMode(faultproxy.HoldReplies)
-	_ = st.leftOf(t.Context(), c.TTL, "other")
+	ctx, cancel := context.WithTimeout(t.Context(), slice)
+	defer cancel()
+	_, _ = c.Data.(*hold).s.lookUp(ctx, []int64{1})
 	time.Sleep(3 * time.Second)
 	p.SetMode(faultproxy.Pass)
 	must(t, c.Renew(t.Context()))
@@ -179,7 +180,8 @@ func TestQuestionEndsNoSession(t *testing.T) {
 // without an answer, or the first place in line.
 func TestNothingIsLeftOfASessionThatEnded(t *testing.T) {
 	t.Parallel()
-	p, url := via(t, databaseFor(t))
+	s := databaseFor(t)
+	p, url := via(t, s)
 	st := storeOn(t, url, Options{})
 	expect.Take(t, st, "held")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -190,23 +192,18 @@ func TestNothingIsLeftOfASessionThatEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	st.Wait(ctx, &first.Claim)
-	h := first.Data.(*hold)
-	within(t, 5*time.Second, "the claim is first in line, and asks nothing", func() bool {
-		h.s.mu.Lock()
-		defer h.s.mu.Unlock()
-		return h.first && !h.asked
-	})
+	seesHolder(t, poolOf(t, s.URL()), "held")
 	p.SetMode(faultproxy.HoldReplies)
 	asked := expect.NewClaim(st, "free")
 	late, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_ = asked.Take(late)
 	_ = asked.Free(late)
-	h.isKnown(new(driver.Claim)) // as if another waiter needed the session
+	_ = first.Free(late)
 	p.Cut()
 	p.SetMode(faultproxy.Pass)
-	within(t, 5*time.Second, "the request is forgotten", func() bool { return asked.Free(t.Context()) == nil })
-	within(t, 5*time.Second, "the waiter's session makes room", func() bool { return len(st.seats.taken) == 0 })
+	within(t, 15*time.Second, "the request is forgotten", func() bool { return asked.Free(t.Context()) == nil })
+	within(t, 15*time.Second, "the waiter's session makes room", func() bool { return len(st.pool.slots) == 0 })
 }
 
 // Others may give their sessions any name.

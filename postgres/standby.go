@@ -21,12 +21,13 @@ type standby struct {
 	st   *store
 	away atomic.Bool // it did not answer in time when last asked
 
-	conn  *pgconn.PgConn // only ask uses it
+	conn  *pgconn.PgConn // belongs to ask while that runs
 	doubt bool           // the server stopped waiting for the standby
 
 	mu   sync.Mutex
-	asks bool     // ask is running
-	next *inquiry // begins after the one under way
+	asks bool           // ask is running
+	used driver.Instant // when an inquiry was last requested
+	next *inquiry       // begins after the one under way
 }
 
 // inquiry is one commit, shared by all callers that came before it was sent.
@@ -101,6 +102,7 @@ func (y *standby) confirm(ctx context.Context, s *session) error {
 func (y *standby) inquire() *inquiry {
 	y.mu.Lock()
 	defer y.mu.Unlock()
+	y.used = driver.Now()
 	if y.next == nil {
 		y.next = &inquiry{done: make(chan struct{})}
 	}
@@ -165,11 +167,15 @@ func (y *standby) notice(_ *pgconn.PgConn, n *pgconn.Notice) {
 	}
 }
 
-// close closes the connection, once ask has ended.
-func (y *standby) close() {
-	if y.conn != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_ = y.conn.Close(ctx)
+// closeIfIdle closes a connection that was unused for d, before a proxy drops it unnoticed.
+func (y *standby) closeIfIdle(d time.Duration) {
+	y.mu.Lock()
+	var conn *pgconn.PgConn
+	if !y.asks && !isRecent(y.used, d) {
+		conn, y.conn = y.conn, nil
+	}
+	y.mu.Unlock()
+	if conn != nil {
+		closeConn(conn)
 	}
 }

@@ -30,39 +30,30 @@ var (
 		fences:        newAct("fence", "CASE WHEN "+try+" THEN "+emit+" ELSE 'f' END"),
 	}
 
-	// queue waits for a lock in the server's own queue, for a limited time, and sets the
-	// silence after which the server ends the session. Both times are in milliseconds.
-	queue       = &statement{"il_queue", inQueue("", "'t'")}
-	queueShared = &statement{"il_queue_shared", inQueue("_shared", "'t'")}
-	queueFenced = &statement{"il_queue_fenced", inQueue("", emit)}
+	exclusiveMode = newLockMode("")
+	sharedMode    = newLockMode("_shared")
+	takeFenced    = &statement{"il_take_fenced", takeSQL("", emit)}
 
-	// demand, quietly and reply run one of these three so that a timeout is no error in the
-	// server's log. PostgreSQL does not log an exception that a block catches, but such a
-	// block takes no parameters and returns nothing.
-	demand  = &statement{"il_demand", "SELECT WHERE set_config('interlock.ask', $1, true) IS NULL"}
-	quietly = &statement{"il_quietly", `DO $$
-		DECLARE ask text; one text; answer text;
-		BEGIN
-			ask := current_setting('interlock.ask');
-			BEGIN
-				FOR row IN left(ask, 1)::int .. 2 LOOP
-					EXECUTE format(substr(ask, 2), row) INTO one;
-					answer := concat_ws('|', answer, one);
-				END LOOP;
-			EXCEPTION
-				WHEN lock_not_available THEN answer := concat_ws('|', answer, '` + overdue + `');
-				WHEN invalid_sql_statement_name THEN RAISE insufficient_privilege; -- a pooler has renamed it
-			END;
-			PERFORM set_config('interlock.answer', answer, true);
-		END $$`}
-	reply = &statement{"il_reply", "SELECT unnest(string_to_array(current_setting('interlock.answer'), '|'))" + onOurs}
+	// setBlockParams passes the parameters of lockMode.block to lockMode.blockQuietly.
+	setBlockParams = &statement{"il_block_params", "SELECT left(set_config('interlock.key', $2, true) || " + setLockTimeout("$3", "$4") + ", 0)" + onOurs}
+
+	// becomeFirst takes the queue's lock for the session, if the transaction has got it.
+	becomeFirst = &statement{"il_become_first", "SELECT CASE WHEN pg_try_advisory_lock($2::bigint) THEN '" + isFirst + "' END" + onOurs}
 
 	// ping sets after how many milliseconds of silence the server ends the session.
 	ping = &statement{"il_ping", "SELECT set_config($2, $3, false)" + onOurs}
 
-	// whose returns the application_name of each lock's holder, a row for each number.
-	whose = &statement{"il_whose", `SELECT max(a.application_name) FROM unnest($1::bigint[]) WITH ORDINALITY AS q (key, n)
-		LEFT JOIN (pg_locks l JOIN pg_stat_activity a USING (pid)) ON ` + isLock("q.key") + ` GROUP BY n ORDER BY n`}
+	// holders returns a row for each session with advisory locks, with four fields: the
+	// database, the locks that may be its sign, those of the given locks that it has (E, S) or
+	// waits for (W), and its application_name.
+	holders = &statement{"il_holders", `SELECT concat(database, '|', signs, '|', locks, '|',
+			CASE WHEN locks IS NOT NULL AND pid IS NOT NULL THEN (SELECT application_name FROM pg_stat_get_activity(s.pid)) END)
+		FROM (SELECT database, pid,
+			string_agg((classid::bigint << 31 | objid::bigint)::text, ' ')
+				FILTER (WHERE objsubid = 2 AND granted AND mode = 'ExclusiveLock' AND (classid::bigint | objid::bigint) >> 31 = 0) AS signs,
+			string_agg(CASE WHEN granted THEN left(mode, 1) ELSE 'W' END || (classid::bigint << 32 | objid::bigint), ' ')
+				FILTER (WHERE objsubid = 1 AND (classid::bigint << 32 | objid::bigint) IN (SELECT unnest($1::text::bigint[]))) AS locks
+			FROM pg_lock_status() WHERE locktype = 'advisory' AND database = ` + thisDatabase + ` GROUP BY database, pid) s`}
 
 	// endHolder ends the session with a certain sign, and returns how many there were.
 	// Behind a pooler another client may use its process by now, but then the sign is
@@ -73,14 +64,18 @@ var (
 	// room returns how many locks a session may take before it asks again. All clients
 	// share the server's lock table, and their statements fail if it is full. So Lockers
 	// use at most half.
-	room = &statement{"il_room", `SELECT least(one / 4 + $1::int, one * sessions / 2 - (SELECT count(*) FROM pg_locks))::text
+	room = &statement{"il_room", `SELECT least(one / 4 + $1::int, one * sessions / 2 - ` + locksInTable + `)::text
 		FROM (SELECT current_setting('max_locks_per_transaction')::int AS one, current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int AS sessions) c`}
 )
 
 const (
-	passed  = "passed"  // the answer of an unlock if others were in line for the lock
-	overdue = "overdue" // the last answer to a waiter after a timeout
+	passed  = "passed" // the answer of an unlock if others were in line for the lock
+	isFirst = "first"  // the answer of becomeFirst
 )
+
+// locksInTable counts the entries of the shared lock table. Fast-path and predicate locks
+// are stored elsewhere.
+const locksInTable = "(SELECT count(*) FROM pg_lock_status() WHERE NOT fastpath AND mode <> 'SIReadLock')"
 
 const try = "CASE WHEN pg_try_advisory_xact_lock(next) THEN pg_try_advisory_lock(key) ELSE false END"
 
@@ -115,52 +110,51 @@ func newAct(name, do string) act {
 	}
 }
 
-// inQueue returns a statement that waits for a lock, and keeps it for the session.
+// lockMode has the statements with which a waiter gets an exclusive or a shared lock.
 //
-// All waiters first wait for a second lock, next, so that only one at a time waits for
-// the lock itself. That one holds next for its session. So it keeps its place when the
-// statement times out and it asks again, and new readers cannot pass it. The first row
-// reports that it has next; the server sends that row even if the second one ends with an
-// error. A waiter that already has next starts with the second row.
-func inQueue(shared, then string) string {
-	return "SELECT CASE WHEN set_config('lock_timeout', $3, true) || set_config($4, $5, false) IS NULL THEN NULL WHEN row = 1 THEN " +
-		inTime("pg_advisory_xact_lock($6::bigint)", "0", "CASE WHEN pg_advisory_lock($6::bigint) IS NOT NULL THEN 't' END") + " ELSE " +
-		inLine("$2::bigint", "$7::oid", "$11::bool", "$9::int", shared, "CASE WHEN pg_advisory_lock"+shared+"($2::bigint) IS NOT NULL THEN CASE WHEN pg_advisory_unlock($6::bigint) THEN "+then+" END END") +
-		" END FROM generate_series($8::int, $10::int) AS row" + onOurs
+// The server may grant a lock at the very moment of the timeout, and report the timeout only
+// when it next checks for interrupts. A session-level lock would then stay behind. So a waiter
+// blocks for a transaction-level lock and calls pg_sleep, which checks for interrupts. The
+// next statement of the transaction takes the lock for the session.
+type lockMode struct {
+	block        *statement // takes the number and the two fields of a [timeout]
+	blockQuietly *statement // is slower, but catches the timeout, which the server would log as an error
+	take         *statement
 }
 
-// inTime returns an expression that takes a transaction-level lock, sleeps, and evaluates
-// then.
-//
-// The server may grant a lock at the very moment of the timeout, and report the timeout
-// only when it next checks for interrupts. A session-level lock would then stay behind.
-// So inTime takes a transaction-level lock first, and calls pg_sleep, which checks for
-// interrupts even if it does not sleep.
-func inTime(lock, sleep, then string) string {
-	return "CASE WHEN " + lock + " IS NOT NULL THEN CASE WHEN pg_sleep(" + sleep + ") IS NOT NULL THEN " + then + " END END"
+func newLockMode(suffix string) lockMode {
+	lock := "pg_advisory_xact_lock" + suffix
+	return lockMode{
+		block: &statement{"il_block" + suffix, "SELECT CASE WHEN " + setLockTimeout("$3", "$4") + " IS NULL THEN NULL WHEN " + lock + "($2::bigint) IS NOT NULL THEN pg_sleep(0) END" + onOurs},
+		blockQuietly: &statement{"il_block_quietly" + suffix, `DO $$ BEGIN
+			PERFORM ` + lock + `(nullif(current_setting('interlock.key', true), '')::bigint), pg_sleep(0);
+			EXCEPTION WHEN lock_not_available THEN NULL; END $$`},
+		take: &statement{"il_take" + suffix, takeSQL(suffix, "'t'")},
+	}
 }
 
-// inLine returns an expression that waits, as the first in line, for a transaction-level
-// lock, and then evaluates then.
-//
-// It first looks up the holder's session. If that is gone when the lock is free, the lock
-// was not released, and its holder may not know of the loss yet. So inLine waits until
-// the holder must have pinged (learns, in ms). If nobody has the lock, though the last
-// statement had to wait for it (again), it is not known how the lock became free, and
-// inLine waits for a moment.
-func inLine(key, database, again, learns, shared, then string) string {
-	return "(SELECT " + inTime("pg_advisory_xact_lock"+shared+"("+key+")", `CASE WHEN signs IS NULL THEN CASE WHEN `+again+` THEN 0.2 ELSE 0 END
-			WHEN (SELECT bool_or(CASE WHEN sign = 0 THEN false ELSE pg_try_advisory_xact_lock_shared((sign >> 31)::int, (sign & 2147483647)::int) END) FROM unnest(signs) AS sign)
-			THEN `+learns+` / 1000.0 ELSE 0 END`, then) + `
-		FROM (SELECT (SELECT array_agg(sign) FROM (
-				SELECT max(CASE WHEN l.objsubid = 2 AND l.mode = 'ExclusiveLock' AND greatest(l.classid::bigint, l.objid::bigint) < 2147483648 THEN l.classid::bigint << 31 | l.objid::bigint ELSE 0 END) AS sign
-				FROM pg_lock_status() l WHERE l.locktype = 'advisory' AND l.granted AND l.database = ` + database + `
-				GROUP BY l.pid HAVING bool_or(` + isNumber(key) + `)) s) AS signs OFFSET 0) x)`
+// takeSQL returns a statement that takes the lock $2 after the lock delay, and frees the
+// queue's lock $3. $4 and $5 are the arguments of sleepLockDelay. On a shared session ($6) it
+// gives up instead of sleeping.
+func takeSQL(suffix, answer string) string {
+	return `SELECT CASE WHEN NOT pg_try_advisory_xact_lock` + suffix + `($2::bigint) THEN 'f'
+		WHEN CASE WHEN $6::bool THEN ` + anyEnded("$4") + ` ELSE ` + sleepLockDelay("$4", "$5") + ` IS NULL END THEN 'f'
+		WHEN pg_advisory_lock` + suffix + `($2::bigint)::text || pg_advisory_unlock($3::bigint) IS NOT NULL THEN ` + answer + ` END` + onOurs
 }
 
-// isLock returns the condition for an advisory lock in pg_locks.
-func isLock(number string) string {
-	return "l.locktype = 'advisory' AND l.granted AND " + isNumber(number) + " AND l.database = " + thisDatabase
+// setLockTimeout returns an expression that applies a [timeout], given in milliseconds.
+func setLockTimeout(limit, align string) string {
+	return "set_config('lock_timeout', (" + limit + "::bigint - (date_part('epoch', clock_timestamp()) * 1000)::bigint % greatest(" + align + "::bigint, 1))::text, true)"
+}
+
+// sleepLockDelay returns an expression that sleeps for the lock delay if the session of one
+// of the signs has ended, and else for rest milliseconds.
+func sleepLockDelay(signs, rest string) string {
+	return "pg_sleep(CASE WHEN " + anyEnded(signs) + " THEN " + millis(lockDelay) + " ELSE " + rest + "::int END / 1000::float8)"
+}
+
+func anyEnded(signs string) string {
+	return "EXISTS (SELECT FROM unnest(" + signs + "::bigint[]) AS sign WHERE pg_try_advisory_xact_lock_shared((sign >> 31)::int, (sign & 2147483647)::int))"
 }
 
 const thisDatabase = "(SELECT oid FROM pg_database WHERE datname = current_database())"

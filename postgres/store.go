@@ -15,26 +15,27 @@ import (
 )
 
 type store struct {
-	o       Options
-	config  func(context.Context) (*pgconn.Config, error)
-	can     ability
-	pool    ttlclass.Pool[*session] // the shared sessions
-	seats   seats                   // the sessions of waiters
-	standby standby
-	proven  atomic.Bool     // the pooler, if there is one, was found to keep a session for each client
-	loud    atomic.Bool     // waiters cannot use quietly, so their timeouts are in the server's log
-	bg      behind.Group    // the making and keeping of sessions
-	life    context.Context //nolint:containedctx // ends with Close
-	endLife context.CancelFunc
+	o        Options
+	config   func(context.Context) (*pgconn.Config, error)
+	can      ability
+	warnings []string
+	pool     sessionPool
+	waiters  waiters
+	resolver resolver
+	standby  standby
+	proven   atomic.Bool     // the pooler, if there is one, was found to keep a session for each client
+	loud     atomic.Bool     // waiters cannot use PL/pgSQL, so their timeouts are in the server's log
+	bg       behind.Group    // the making and keeping of sessions
+	life     context.Context //nolint:containedctx // ends with Close
+	endLife  context.CancelFunc
 
 	mu       sync.Mutex
-	making   map[time.Duration]*making // shared sessions that are being made, by TTL
-	timeline string                    // of the server's log, as the last session saw it
-	right    string                    // the address of the last connection, if there are several
+	timeline string // of the server's log, as the last session saw it
+	right    string // the address of the last connection, if there are several
 }
 
 // Do implements [driver.Store]. The Data of a claim that has something at the server is its
-// [hold].
+// [hold], or its [ticket] while it waits.
 func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 	if claims[0].Op == driver.Renew {
 		st.renew(ctx, claims)
@@ -74,26 +75,16 @@ func (st *store) Traits() driver.Traits {
 	return t
 }
 
+// Warnings implements [driver.Warner].
+func (st *store) Warnings() []string { return st.warnings }
+
 // Close ends the sessions. If a lock was not freed because its work may still run, its
 // session is left to expire.
 func (st *store) Close() error {
 	st.endLife()
-	defer st.standby.close()
-	for _, s := range st.pool.Close() {
-		s.abandon()
-	}
-	st.seats.close()
-	st.mu.Lock()
-	making := st.making
-	st.making = nil
-	st.mu.Unlock()
-	for _, m := range making {
-		<-m.done
-		if m.s != nil {
-			m.s.end(errClosed)
-		}
-	}
+	st.pool.close()
 	st.bg.Close()
+	st.standby.closeIfIdle(0)
 	return nil
 }
 
@@ -109,11 +100,10 @@ type errand struct {
 func (st *store) sort(errands []errand, claims []*driver.Claim) []errand {
 	for n, c := range claims {
 		var s *session
-		h, _ := c.Data.(*hold)
-		if c.Op == driver.Take && h.isWaiting() {
-			c.Answer = driver.Answer{State: driver.Queued}
+		if t, waits := c.Data.(*ticket); waits && !t.redeem(c) {
 			continue
 		}
+		h, _ := c.Data.(*hold)
 		switch {
 		case h.isKnown(c):
 			s = h.s
@@ -124,11 +114,10 @@ func (st *store) sort(errands []errand, claims []*driver.Claim) []errand {
 				c.Answer = driver.Answer{State: driver.Gone, Err: errStandby}
 				continue
 			}
-			if c.Queue && c.Others == 0 && c.Data == nil && st.seats.havePassed(c) {
-				c.Answer = driver.Answer{State: driver.Held}
+			if c.Queue && st.skipsTry(c) {
 				continue
 			}
-			if s = st.ready(c.TTL); s != nil {
+			if s = st.pool.ready(c.TTL); s != nil {
 				c.Data = newHold(s, c)
 			}
 		}
@@ -142,27 +131,17 @@ func (st *store) sort(errands []errand, claims []*driver.Claim) []errand {
 	return errands
 }
 
-// ready returns the session for a TTL, or nil if none is usable.
-func (st *store) ready(ttl time.Duration) *session {
-	s := st.pool.Ready(ttl)
-	if s != nil && !s.isUsable() {
-		st.pool.Leave(s)
-		return nil
-	}
-	return s
-}
-
 // run carries out an errand.
 func (st *store) run(ctx context.Context, e errand) {
 	if e.s == nil {
-		s, err := st.pool.Enter(ctx, e.ttl)
+		s, err := st.pool.enter(ctx, e.ttl)
 		if err != nil {
 			for _, c := range e.claims {
 				c.Answer = driver.Answer{State: driver.Gone, Err: mapped(err)}
 			}
 			return
 		}
-		st.pool.Join(s, len(e.claims)-1)
+		st.pool.join(s, len(e.claims)-1)
 		for _, c := range e.claims {
 			c.Data = newHold(s, c)
 		}

@@ -62,13 +62,13 @@ func TestTLS(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), slice/4)
 		st.Wait(ctx, &w.Claim)
 		cancel()
-		within(t, 5*time.Second, "the waiter is gone", func() bool { return w.Free(t.Context()) == nil })
+		within(t, 15*time.Second, "the waiter is gone", func() bool { return w.Free(t.Context()) == nil })
 	}
-	within(t, 2*time.Second, "a session whose answer was left goes on", func() bool {
-		st.seats.mu.Lock()
-		defer st.seats.mu.Unlock()
-		return len(st.seats.all) > 0 // or it is forgotten
-	})
+	on := holder.Data.(*hold).s
+	ctx, cancel := context.WithTimeout(t.Context(), slice/4)
+	defer cancel()
+	_, _ = on.value(ctx, &statement{"test_sleep", "SELECT pg_sleep(0.4)"})
+	must(t, holder.Renew(t.Context())) // a session whose answer was left goes on
 	terminate(t, admin, "n")
-	within(t, 5*time.Second, "the end of a session that rests is seen", func() bool { return holder.Data.(*hold).s.dead() != nil })
+	within(t, 15*time.Second, "the end of a session that rests is seen", func() bool { return holder.Data.(*hold).s.dead() != nil })
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/expect"
 	"github.com/interlock-go/lock/internal/testserver"
-	"github.com/interlock-go/lock/internal/ulid"
 )
 
 // Neither the server's other notices nor other callers affect tokens.
@@ -64,7 +64,7 @@ func TestTokensAreOnTheStandby(t *testing.T) {
 	found, err := storeOn(t, strings.Replace(s.URL(), "postgres@", "plain@", 1), Options{}).Checkup(t.Context())
 	must(t, err)
 	for _, f := range found {
-		if strings.Contains(f.What, "standby") {
+		if strings.Contains(f.What, "standby") && !f.Unchecked {
 			t.Errorf("a user who does not see the standby's state is told: %s", f.What)
 		}
 	}
@@ -178,19 +178,18 @@ func TestOwnerIsTrueOrEmpty(t *testing.T) {
 func TestCrowdedWaiterGetsNoUnsafeToken(t *testing.T) {
 	t.Parallel()
 	s := own(t, "synchronous_standby_names=nobody")
-	st := storeOn(t, s.URL(), Options{})
+	st := storeOn(t, s.URL(), Options{MaxWaiters: -1})
+	expect.Take(t, st, "other") // makes the session
+	c := expect.NewClaim(st, "n")
+	c.Fenced, c.Queue = true, true
+	w := &waiter{request: st.requestOf(&c.Claim), st: st, done: make(chan struct{})}
+	mine := &ticket{w: w, claim: c.Claim}
+	w.tickets, c.Data = []*ticket{mine}, mine
+	w.borrow(history{})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	claim := func(name string) *driver.Claim {
-		return &driver.Claim{Op: driver.Take, Name: name, ID: ulid.New(), TTL: ttl, Queue: true, Lost: func(error) {}}
-	}
-	st.Do(ctx, []*driver.Claim{claim("other")}) // makes the session
-	h, err := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl)).Acquire(ctx, "n")
-	must(t, err)
-	c := claim("n")
-	c.Fenced, c.Data = true, crowded{}
-	time.AfterFunc(25*time.Millisecond, func() { _ = h.Release(ctx) })
-	st.Do(ctx, []*driver.Claim{c})
+	st.Wait(ctx, &c.Claim)
+	must(t, ctx.Err())
 	if c.State == driver.Granted {
 		t.Errorf("granted with the token %d, which no standby has", c.Token)
 	}

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/ttlclass"
 )
 
 func init() { driver.Register(open, "postgres", "postgresql") }
@@ -25,17 +25,22 @@ type Options struct {
 	// "interlock" if empty; at most 128 bytes, without a zero byte.
 	Prefix string
 
+	// MaxWaiters limits the connections on which a Locker waits for locks, or holds locks
+	// that it has waited for: 8 if it is 0, none if it is negative. Further waiters poll.
+	MaxWaiters int
+
 	// Logger gets a warning when the server's timeline has changed, as after a
 	// failover; slog.Default() if nil.
 	Logger *slog.Logger
 }
 
 const (
-	defaultPrefix = "interlock"
-	maxPrefixLen  = 128
-	maxClasses    = 4
-	minTTL        = time.Second
-	maxTTL        = 24 * time.Hour
+	defaultPrefix     = "interlock"
+	maxPrefixLen      = 128
+	defaultMaxWaiters = 8
+	maxClasses        = 4
+	minTTL            = time.Second
+	maxTTL            = 24 * time.Hour
 )
 
 func (o *Options) check() error {
@@ -64,15 +69,24 @@ func (o *Options) check() error {
 // does not keep sessions apart, are [lock.ErrUnsupported]; a server that does
 // not answer is [lock.ErrUnavailable].
 func New(ctx context.Context, pool *pgxpool.Pool, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	st, err := onPool(ctx, pool, o)
+	st, err := NewBackend(ctx, pool, o)
 	if err != nil {
-		return nil, fmt.Errorf("postgres: %w", err)
+		return nil, err
 	}
 	l, err := lock.New(st, opts...)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
 	return l, nil
+}
+
+// NewBackend returns the store behind [New], for [lock.New].
+func NewBackend(ctx context.Context, pool *pgxpool.Pool, o Options) (driver.Store, error) {
+	st, err := onPool(ctx, pool, o)
+	if err != nil {
+		return nil, fmt.Errorf("postgres: %w", err)
+	}
+	return st, nil
 }
 
 func onPool(ctx context.Context, pool *pgxpool.Pool, o Options) (*store, error) {
@@ -83,7 +97,9 @@ func onPool(ctx context.Context, pool *pgxpool.Pool, o Options) (*store, error) 
 	return newStore(ctx, o, func(ctx context.Context) (*pgconn.Config, error) {
 		c := config.ConnConfig.Copy()
 		if config.BeforeConnect != nil {
-			if err := config.BeforeConnect(ctx, c); err != nil {
+			ctx, cancel := context.WithTimeout(ctx, callbackTimeout)
+			defer cancel()
+			if _, err := interruptible(ctx, func() (struct{}, error) { return struct{}{}, config.BeforeConnect(ctx, c) }, nil); err != nil {
 				return nil, fmt.Errorf("%w: BeforeConnect: %w", lock.ErrUnavailable, err)
 			}
 		}
@@ -95,12 +111,16 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	st := &store{o: o, config: config, making: make(map[time.Duration]*making)}
+	st := &store{o: o, config: config}
 	st.life, st.endLife = context.WithCancel(context.Background())
-	st.pool = ttlclass.Pool[*session]{Most: maxClasses, Make: st.open, End: st.end, Usable: func(_ context.Context, s *session, _ bool) (bool, error) { return s.isUsable(), nil }}
-	st.seats = seats{st: st, taken: make(chan struct{}, seatsMost), all: make(map[*session]driver.Instant), parties: make(map[partyOf]*party)}
+	st.pool = sessionPool{
+		st: st, slots: make(chan struct{}, max(cmp.Or(o.MaxWaiters, defaultMaxWaiters), 0)),
+		dials: make(map[time.Duration]*pendingDial), entering: make(map[time.Duration]int),
+	}
+	st.waiters = waiters{active: make(map[request]*waiter), polls: make(map[time.Duration]*poll)}
+	st.resolver.answers = make(map[string]dnsAnswer)
 	st.standby.st = st
-	s, err := st.connect(ctx, maxTTL, false)
+	s, err := st.connect(ctx, maxTTL)
 	if err != nil {
 		st.endLife()
 		// Both are temporary only for an open Locker.
@@ -113,6 +133,7 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	}
 	st.can, st.timeline = s.can, s.timeline
 	s.end(errClosed)
+	st.bg.Go(st.watch)
 	return st, nil
 }
 
@@ -124,7 +145,7 @@ var theirs = []string{
 
 // open returns the store of a URL: see the package comment.
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o := Options{Prefix: u.Str("lock_prefix", defaultPrefix)}
+	o := Options{Prefix: u.Str("lock_prefix", defaultPrefix), MaxWaiters: cmp.Or(u.Int("lock_max_waiters", defaultMaxWaiters, 0, 10_000), -1)}
 	settings := map[string]string{"user": u.User, "dbname": u.Path}
 	password, _ := u.Password()
 	keyPassword := u.Secret("sslpassword")
@@ -165,17 +186,15 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
 	}
-	if config.Database == "" {
-		// The server would use the database named after the user, so two users would not
-		// exclude each other.
-		return nil, fmt.Errorf("%w: no database (as in: %s://localhost:5432/database): locks exclude each other only within one", lock.ErrInvalid, u.Scheme)
-	}
 	st, err := newStore(ctx, o, parse)
 	if err != nil {
 		if len(hosts) > 0 && !strings.Contains(err.Error(), hosts[0]) {
 			err = fmt.Errorf("%s: %w", strings.Join(u.Addrs("5432"), ","), err)
 		}
 		return nil, err
+	}
+	if config.Database == "" {
+		st.warnings = []string{"the URL names no database, so the server uses the one named after the user; locks exclude each other only within one database, so add it to the URL"}
 	}
 	return st, nil
 }

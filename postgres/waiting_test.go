@@ -147,34 +147,35 @@ func terminate(t testing.TB, admin *pgxpool.Pool, name string) {
 	})
 }
 
-// A holder whose session the server has ended is told so: by Release, and, if the
-// machine is not busy, before another has the lock.
+// A holder whose session the server has ended is told so: by Release, and before a
+// waiter has the lock.
 func TestTerminatedHolderIsTold(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	admin := poolOf(t, s.URL())
 	l, other := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	const rounds = 20
-	both := 0
-	for range rounds {
+	for range 20 {
 		h, err := l.Acquire(t.Context(), "n")
 		must(t, err)
 		terminate(t, admin, "n")
 		if err := h.Release(t.Context()); !errors.Is(err, lock.ErrLost) {
 			t.Fatalf("Release of a lock that the server had freed says %v", err)
 		}
-		h, err = l.Acquire(t.Context(), "n")
+	}
+	for round := range 3 {
+		h, err := l.Acquire(t.Context(), "n")
 		must(t, err)
-		terminate(t, admin, "n")
-		second, err := other.TryAcquire(t.Context(), "n")
+		waiter := acquireInBackground(t, other, "n")
+		seesHolder(t, admin, "n")
+		pids, err := locked(t.Context(), admin, "n")
 		must(t, err)
+		_, err = admin.Exec(t.Context(), "SELECT pg_terminate_backend($1)", pids[0])
+		must(t, err)
+		second := next(t, "the waiter", waiter)
 		if h.Err() == nil {
-			both++
+			t.Errorf("round %d: two have the lock", round)
 		}
 		must(t, second.Release(t.Context()))
-	}
-	if both == rounds {
-		t.Errorf("two had the lock in all of %d rounds", rounds)
 	}
 }
 
@@ -454,13 +455,13 @@ func TestPassedOnLock(t *testing.T) {
 		waitsFor(t, poolOf(t, s.URL()), "n", 2)
 		must(t, h.Release(t.Context()))
 		mine := next(t, "the waiter", waiter)
-		w := st.winner(t)
+		st.waiters.recordPassed(0)
 		if awaited {
 			waiter = acquireInBackground(t, other, "n")
 			waitsFor(t, poolOf(t, s.URL()), "n", 2)
 		}
 		must(t, mine.Release(t.Context()))
-		if got := w.passed != nil; got != awaited {
+		if got := st.waiters.passedKey != 0; got != awaited {
 			t.Errorf("another stood in line: %v, and who gave the lock back heard: %v", awaited, got)
 		}
 		if awaited {
@@ -482,7 +483,7 @@ func TestSessionsOfManyTTLs(t *testing.T) {
 	for ttl := 30 * time.Second; ttl < 33*time.Second; ttl += time.Second {
 		var held []*lock.Handle
 		var waiters []<-chan *lock.Handle
-		for i := range seatsMost {
+		for i := range defaultMaxWaiters {
 			h, err := other.Acquire(t.Context(), fmt.Sprint(i))
 			must(t, err)
 			held = append(held, h)
@@ -493,11 +494,7 @@ func TestSessionsOfManyTTLs(t *testing.T) {
 			must(t, h.Release(t.Context()))
 			must(t, next(t, "a waiter", waiters[i]).Release(t.Context()))
 		}
-		st.seats.mu.Lock()
-		n := len(st.seats.all)
-		st.seats.mu.Unlock()
-		if n > seatsMost {
-			t.Errorf("%d sessions for those who wait, want %d at most", n, seatsMost)
-		}
+		ttls := int(ttl/time.Second) - 29
+		within(t, time.Second, "one session for each waiter and TTL at most", func() bool { return len(st.pool.all()) <= defaultMaxWaiters+ttls })
 	}
 }

@@ -23,6 +23,7 @@ const (
 type wire struct {
 	net.Conn
 	at      string // the address that was dialled
+	chosen  bool   // the server was chosen by its state: target_session_attrs, or several hosts
 	stirred func() // called when data or an error arrives between statements; nil while pgconn uses the connection
 
 	mu      sync.Mutex

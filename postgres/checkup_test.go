@@ -1,0 +1,51 @@
+package postgres
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/interlock-go/lock"
+)
+
+func TestCheckupReportsWhatItMayNotRead(t *testing.T) {
+	t.Parallel()
+	s := own(t, "fsync=off")
+	execAll(t, poolOf(t, s.URL()), "CREATE ROLE app LOGIN", "REVOKE SELECT ON pg_stat_activity, pg_db_role_setting FROM PUBLIC")
+	found, err := storeOn(t, strings.Replace(s.URL(), "postgres@", "app@", 1)+"&target_session_attrs=read-write", Options{}).Checkup(t.Context())
+	must(t, err)
+	for _, want := range []string{"could not read the number of connections", "fsync is off"} {
+		if !strings.Contains(fmt.Sprint(found), want) {
+			t.Errorf("no %q in %v", want, found)
+		}
+	}
+}
+
+func TestCheckupFindsTwoPrimaries(t *testing.T) {
+	t.Parallel()
+	one, two := databaseFor(t), own(t)
+	for second, want := range map[string]bool{one.Addr(): false, two.Addr(): true} {
+		found, err := storeOn(t, "postgres://postgres@"+one.Addr()+","+second+"/postgres?sslmode=prefer", Options{}).Checkup(t.Context())
+		must(t, err)
+		if text := fmt.Sprint(found); strings.Contains(text, "separate primaries") != want || strings.Contains(text, "could not") {
+			t.Errorf("two primaries: %v; findings: %v", want, found)
+		}
+	}
+}
+
+// Each database has its own locks, so the database should not depend on the user's name.
+func TestURLWithoutDatabaseWarns(t *testing.T) {
+	t.Setenv("PGDATABASE", "")
+	s := databaseFor(t)
+	for path, want := range map[string]bool{"": true, "/": true, "/postgres": false} {
+		var log lines
+		l := openURL(t, "postgres://postgres@"+s.Addr()+path+"?sslmode=disable", lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+		_, err := l.Acquire(t.Context(), t.Name())
+		must(t, err)
+		must(t, l.Close())
+		if strings.Contains(log.String(), "no database") != want {
+			t.Errorf("with the path %q the log has %q", path, log.String())
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
+)
+
+func TestWaitedLockSurvivesAStall(t *testing.T) {
+	t.Parallel()
+	s := databaseFor(t)
+	p, url := via(t, s)
+	other := openURL(t, s.URL())
+	h, err := other.Acquire(t.Context(), "n")
+	must(t, err)
+	waiter := acquireInBackground(t, openURL(t, url), "n")
+	seesHolder(t, poolOf(t, s.URL()), "n")
+	must(t, h.Release(t.Context()))
+	won := next(t, "the waiter", waiter)
+	p.SetMode(faultproxy.Blackhole)
+	if _, err := other.Acquire(t.Context(), "n", lock.MaxWait(4*time.Second)); !errors.Is(err, lock.ErrHeld) {
+		t.Errorf("a rival during the stall: %v", err)
+	}
+	must(t, won.Err())
+	p.SetMode(faultproxy.Pass)
+	p.Cut()
+}
+
+// The server ends the holder's session, and the holder learns of it only from its next ping.
+func TestLockDelayCoversEveryName(t *testing.T) {
+	t.Parallel()
+	for kind, opts := range map[string][]lock.Option{"writers": nil, "readers": {lock.Shared()}} {
+		t.Run(kind, func(t *testing.T) {
+			s := databaseFor(t)
+			p, url := via(t, s)
+			holder, l := openURL(t, url), openURL(t, s.URL())
+			var wg sync.WaitGroup
+			var early atomic.Int32
+			for i := range 50 {
+				h, err := holder.Acquire(t.Context(), fmt.Sprint(i))
+				must(t, err)
+				got := acquireInBackground(t, l, fmt.Sprint(i), opts...)
+				wg.Go(func() {
+					if <-got != nil && h.Err() == nil {
+						early.Add(1)
+					}
+				})
+			}
+			admin := poolOf(t, s.URL())
+			within(t, 20*time.Second, "all connections are open", func() bool { return connections(t, admin, "interlock 30000") >= 10 })
+			for range 4 { // ends just after a ping
+				pings := p.Requests()
+				within(t, 20*time.Second, "a ping", func() bool { return p.Requests() > pings })
+			}
+			p.Forget()
+			if wg.Wait(); early.Load() > 0 {
+				t.Errorf("%d of 50 locks had two holders", early.Load())
+			}
+		})
+	}
+}
+
+// The connection is dropped between a ping and its answer.
+func TestHolderLearnsThoughAnAnswerIsLost(t *testing.T) {
+	t.Parallel()
+	var drop atomic.Bool
+	l := lockerWith(t, databaseFor(t).URL(), func(c *pgxpool.Config) {
+		c.ConnConfig.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			return &droppingConn{Conn: conn, drop: &drop}, err
+		}
+	})
+	h, err := l.Acquire(t.Context(), "n", lock.TTL(time.Minute))
+	must(t, err)
+	drop.Store(true)
+	within(t, 10*time.Second, "the holder learns of its loss", func() bool { return h.Err() != nil })
+}
+
+// droppingConn swallows one write when drop is set, and fails the next.
+type droppingConn struct {
+	net.Conn
+	drop    *atomic.Bool
+	dropped bool
+}
+
+func (c *droppingConn) Write(p []byte) (int, error) {
+	if c.dropped {
+		return 0, net.ErrClosed
+	}
+	if c.dropped = c.drop.Swap(false); c.dropped {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+// Slow answers make the session send extra requests, whose answers belong to no statement.
+func TestSlowAnswersStayInOrder(t *testing.T) {
+	t.Parallel()
+	s := databaseFor(t)
+	p, url := via(t, s)
+	l := openURL(t, url)
+	held, err := l.Acquire(t.Context(), "held")
+	must(t, err)
+	p.SetMode(faultproxy.Delay(200 * time.Millisecond))
+	for _, pause := range []time.Duration{0, 400 * time.Millisecond} {
+		h, err := l.Acquire(t.Context(), "n")
+		must(t, err)
+		time.Sleep(pause)
+		must(t, h.Release(t.Context()))
+	}
+	must(t, held.Release(t.Context()))
+}
+
+// The first in line leaves as the holder's session ends.
+func TestLockDelayCoversTheSecondInLine(t *testing.T) {
+	t.Parallel()
+	s := databaseFor(t)
+	p, url := via(t, s)
+	admin, first := poolOf(t, s.URL()), openURL(t, url)
+	h, err := openURL(t, url).Acquire(t.Context(), "n")
+	must(t, err)
+	go func() { _ = lock.Do(t.Context(), first, "n", func(context.Context, *lock.Handle) error { return nil }) }()
+	seesHolder(t, admin, "n")
+	second := acquireInBackground(t, openURL(t, s.URL()), "n")
+	waitsFor(t, admin, "n", 3)
+	execAll(t, admin, `SELECT pg_terminate_backend(l.pid) FROM pg_locks l WHERE `+isLock(fmt.Sprintf("(%d)", queueOf(number(defaultPrefix, "n")))))
+	p.Forget()
+	next(t, "the second in line", second)
+	if h.Err() == nil {
+		t.Error("two have the lock")
+	}
+}
+
+func TestLockDelayCoversTransactions(t *testing.T) {
+	t.Parallel()
+	s := own(t)
+	p, url := via(t, s)
+	admin := poolOf(t, s.URL())
+	h, err := openURL(t, url).Acquire(t.Context(), "n")
+	must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- pgx.BeginFunc(ctx, admin, func(tx pgx.Tx) error { return InTx(ctx, tx, "", "n") }) }()
+	within(t, 20*time.Second, "two slices are over", func() bool { return countInLog(t, s, "lock timeout") >= 2 })
+	p.Forget()
+	if must(t, <-done); h.Err() == nil {
+		t.Error("two have the lock")
+	}
+}

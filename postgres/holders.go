@@ -1,0 +1,122 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// lockDelay is how long a waiter leaves a lock unused after its holder's session has ended.
+// The server frees the lock at once, but the holder may learn of that only from its next ping.
+const lockDelay = learns * tickMost
+
+// lockTable is a consistent view of some advisory locks at the server.
+type lockTable struct {
+	locks map[int64]lockState
+	alive map[int64]bool // the signs of all sessions of Lockers
+}
+
+type lockState struct {
+	held, exclusive bool
+	awaited         bool          // a session blocks for the lock itself
+	signs           []int64       // of the holders that are Lockers
+	ttl             time.Duration // the longest of theirs
+}
+
+// lookUp reads the state of locks. For this the server scans its whole lock table.
+func (s *session) lookUp(ctx context.Context, keys []int64) (lockTable, error) {
+	rows, err := s.rows(ctx, holders, array(keys...))
+	if err != nil {
+		return lockTable{}, err
+	}
+	return parseLockTable(rows), nil
+}
+
+// parseLockTable parses the rows of [holders].
+func parseLockTable(rows []string) lockTable {
+	t := lockTable{locks: make(map[int64]lockState), alive: make(map[int64]bool)}
+	for _, row := range rows {
+		database, row, _ := strings.Cut(row, "|")
+		pairs, row, _ := strings.Cut(row, "|")
+		locks, application, _ := strings.Cut(row, "|")
+		var signs []int64
+		for pair := range strings.FieldsSeq(pairs) {
+			if sign, err := strconv.ParseInt(pair, 10, 64); err == nil && isSign(database, sign) {
+				signs, t.alive[sign] = append(signs, sign), true
+			}
+		}
+		for entry := range strings.FieldsSeq(locks) {
+			key, _ := strconv.ParseInt(entry[1:], 10, 64)
+			state := t.locks[key]
+			if mode := entry[0]; mode == 'W' {
+				state.awaited = true
+			} else {
+				state.held, state.exclusive = true, state.exclusive || mode == 'E'
+				state.signs, state.ttl = append(state.signs, signs...), max(state.ttl, left(application))
+			}
+			t.locks[key] = state
+		}
+	}
+	return t
+}
+
+// history is what a waiter has seen of a lock's holders. It tells a release from the end of
+// a session, which both free the lock.
+type history struct {
+	began  driver.Instant // when the wait began
+	looked bool
+	signs  []int64        // of the holders at the last look
+	ended  driver.Instant // when one of their sessions was found to have ended
+	rivals bool           // others block for the lock without taking the queue's lock
+}
+
+// update records a new look at the lock. A writer that has got the lock since has observed
+// the lock delay itself, as has any new holder if the waiter was queued behind others.
+func (h *history) update(t lockTable, key int64, behind bool) lockState {
+	state := t.locks[key]
+	ended := slices.ContainsFunc(h.signs, func(sign int64) bool { return !t.alive[sign] })
+	// A session that is ending has lost its sign, but may still have the lock.
+	succeeded := len(state.signs) > 0 && (state.exclusive || behind)
+	if ended && !succeeded {
+		h.ended = driver.Now()
+	}
+	h.looked, h.signs, h.rivals = true, state.signs, state.awaited
+	return state
+}
+
+// delay returns the rest of the lock delay.
+func (h *history) delay() time.Duration {
+	if h.ended.IsZero() {
+		return 0
+	}
+	return max(lockDelay-driver.Now().Sub(h.ended), 0)
+}
+
+// array returns an SQL array literal.
+func array(numbers ...int64) string {
+	text := []byte{'{'}
+	for i, n := range numbers {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = strconv.AppendInt(text, n, 10)
+	}
+	return string(append(text, '}'))
+}
+
+// label returns a session's application_name. It tells others how long the session's locks
+// can outlive their holders. It names no holder, since many share a session.
+func label(ttl time.Duration) string {
+	return fmt.Sprintf("interlock %d", ttl.Milliseconds())
+}
+
+func left(label string) time.Duration {
+	ms, _ := strings.CutPrefix(label, "interlock ")
+	n, _ := strconv.ParseInt(ms, 10, 64) // 0 for other programs' names
+	return time.Duration(n) * time.Millisecond
+}

@@ -1,0 +1,361 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+const (
+	// maxIdle is how long the last session of a TTL stays open unused. A serverless Postgres
+	// can pause only when no session is left.
+	maxIdle = time.Minute
+	// maxSpareIdle is the same for the other sessions.
+	maxSpareIdle = 3 * time.Second
+	// slowDial is the time after which a dial is assumed to be queued by a full pooler.
+	slowDial = 1500 * time.Millisecond
+	// dialBackoff is how long waiters open no connection after a dial has failed.
+	dialBackoff = 2 * time.Second
+)
+
+// sessionRole says who may use a session.
+type sessionRole uint8
+
+const (
+	roleShared  sessionRole = iota // any claim with its TTL
+	roleWaiting                    // one waiter, which blocks on it
+	roleGranted                    // the lock that this waiter got, until a shared session is needed
+)
+
+// poolEntry is the part of a session that sessionPool.mu guards.
+type poolEntry struct {
+	role      sessionRole
+	users     int // holds, waiters and queries
+	idleSince driver.Instant
+	draining  bool // it gets no new users, and ends after the last
+}
+
+// sessionPool owns all sessions of a store. For each TTL at most one shared session takes
+// new locks. Every session with another role occupies one of the slots. An unused session
+// can take any role, so a process that only waits for one name has one connection.
+type sessionPool struct {
+	st    *store
+	slots chan struct{} // a semaphore of size MaxWaiters
+
+	mu       sync.Mutex // is locked before session.mu
+	sessions []*session
+	dials    map[time.Duration]*pendingDial // at most one for each TTL
+	entering map[time.Duration]int          // callers that wait for a shared session
+	failed   driver.Instant                 // when a dial last failed
+	changed  chan struct{}                  // closed when a session becomes available or a dial ends; nil if nobody listens
+	closed   bool
+}
+
+// pendingDial is a session that is being opened. It outlives the caller that needed it:
+// otherwise callers with short deadlines would never get one.
+type pendingDial struct {
+	began driver.Instant
+	err   error
+}
+
+// ready returns the shared session for a TTL with one more user, or nil if there is none.
+func (p *sessionPool) ready(ttl time.Duration) *session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.readyLocked(ttl)
+}
+
+func (p *sessionPool) readyLocked(ttl time.Duration) *session {
+	var best *session
+	for _, s := range p.sessions {
+		if p.available(s, ttl) && (best == nil || s.users > 0 && (best.users == 0 || s.role == roleShared)) {
+			best = s
+		}
+	}
+	if best != nil {
+		p.makeShared(best)
+		best.users++
+	}
+	return best
+}
+
+// available reports whether s can take new locks with a TTL. It drains a session that has
+// become unusable.
+func (p *sessionPool) available(s *session, ttl time.Duration) bool {
+	if s.ttl != ttl || s.role == roleWaiting {
+		return false
+	}
+	if !s.draining && !s.isUsable() {
+		p.drain(s)
+	}
+	return !s.draining
+}
+
+func (p *sessionPool) makeShared(s *session) {
+	if s.role != roleShared {
+		s.role = roleShared
+		<-p.slots
+	}
+}
+
+func (p *sessionPool) drain(s *session) {
+	if s.draining = true; s.users == 0 {
+		p.st.bg.Go(func() { s.end(errClosed) })
+	}
+}
+
+// enter is like ready, but opens a session if necessary. If the server has no connection
+// left, a waiter gives up its session: see isNeeded.
+func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.entering[ttl]++
+	defer func() {
+		if p.entering[ttl]--; p.entering[ttl] == 0 {
+			delete(p.entering, ttl)
+		}
+	}()
+	var d *pendingDial
+	for {
+		if s := p.readyLocked(ttl); s != nil {
+			return s, nil
+		}
+		var err error
+		if d == nil || d.err == nil {
+			d, err = p.dial(ttl)
+		} else if !isCode(d.err, "53300") || !slices.ContainsFunc(p.sessions, func(s *session) bool { return s.ttl == ttl && s.role == roleWaiting }) {
+			err = d.err
+		}
+		if err != nil {
+			return nil, err
+		}
+		changed := p.nextChange()
+		p.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			err = fmt.Errorf("%w: %w: still connecting", driver.ErrUnavailable, ctx.Err())
+		}
+		p.mu.Lock()
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// dedicate returns an unused session for a waiter, which passes its slot on to the session.
+// If there is none, it returns a channel that is closed when another call is worthwhile.
+func (p *sessionPool) dedicate(ttl time.Duration) (*session, <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var unused *session
+	available := 0
+	for _, s := range p.sessions {
+		if p.available(s, ttl) {
+			if available++; s.users == 0 && unused == nil {
+				unused = s
+			}
+		}
+	}
+	scarce := p.isScarce(ttl)
+	if unused != nil && (available > 1 || !scarce && p.entering[ttl] == 0) {
+		unused.role, unused.users = roleWaiting, 1
+		return unused, nil
+	}
+	if !scarce {
+		_, _ = p.dial(ttl) // without a session the waiter polls, and that meets the same error
+	}
+	return nil, p.nextChange()
+}
+
+// isScarce reports whether new connections fail or hang.
+func (p *sessionPool) isScarce(ttl time.Duration) bool {
+	d := p.dials[ttl]
+	return isRecent(p.failed, dialBackoff) || d != nil && !isRecent(d.began, slowDial)
+}
+
+func isRecent(t driver.Instant, d time.Duration) bool { return !t.IsZero() && driver.Now().Sub(t) < d }
+
+// isNeeded reports whether a waiter must give up its session, because other calls get none.
+func (p *sessionPool) isNeeded(ttl time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.entering[ttl] > 0 && p.isScarce(ttl)
+}
+
+// dial starts to open a session, unless that is under way.
+func (p *sessionPool) dial(ttl time.Duration) (*pendingDial, error) {
+	if p.closed {
+		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, errClosed)
+	}
+	if d := p.dials[ttl]; d != nil {
+		return d, nil
+	}
+	if err := p.admit(ttl); err != nil {
+		return nil, err
+	}
+	d := &pendingDial{began: driver.Now()}
+	p.dials[ttl] = d
+	p.st.bg.Go(func() {
+		s, err := p.st.connect(p.st.life, ttl)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.dials, ttl)
+		p.notify()
+		if err == nil {
+			err = mapped(s.dead())
+		}
+		if d.err = err; err != nil {
+			p.failed = driver.Now()
+			return
+		}
+		p.sessions, s.idleSince = append(p.sessions, s), driver.Now()
+		if p.closed {
+			p.drain(s)
+		}
+	})
+	return d, nil
+}
+
+// admit enforces the limit on TTLs in use, and closes the spare sessions of other TTLs.
+func (p *sessionPool) admit(ttl time.Duration) error {
+	kept := map[time.Duration]bool{ttl: true}
+	for other := range p.dials {
+		kept[other] = true
+	}
+	for _, s := range p.sessions {
+		if s.role == roleShared && s.users > 0 && !s.draining {
+			kept[s.ttl] = true
+		}
+	}
+	if len(kept) > maxClasses {
+		return fmt.Errorf("%w: a TTL of %v would be the %dth different one in use, and each costs a session: use another Locker", driver.ErrInvalid, ttl, maxClasses+1)
+	}
+	for _, s := range p.sessions {
+		switch {
+		case s.users > 0 || s.draining || s.ttl == ttl:
+		case kept[s.ttl] || len(kept) == maxClasses:
+			p.drain(s)
+		default:
+			kept[s.ttl] = true
+		}
+	}
+	return nil
+}
+
+func (p *sessionPool) nextChange() <-chan struct{} {
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
+	return p.changed
+}
+
+func (p *sessionPool) notify() {
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
+}
+
+// join counts n more holds on a session that the caller uses.
+func (p *sessionPool) join(s *session, n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.users += n; s.role == roleWaiting {
+		s.role = roleGranted
+		p.notify()
+	}
+}
+
+// leave counts one user less.
+func (p *sessionPool) leave(s *session) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.users--; s.users > 0 {
+		return
+	}
+	s.idleSince = driver.Now()
+	p.makeShared(s)
+	p.notify()
+	if s.draining {
+		p.drain(s)
+	}
+}
+
+// localHolder describes a lock that the store itself holds.
+type localHolder struct {
+	owner string
+	sign  int64
+	ttl   time.Duration
+	// released is set for an exclusive lock that has its session to itself. It is closed at
+	// the release, or earlier.
+	released <-chan struct{}
+}
+
+// holderOf returns the holder of a lock among the store's sessions, or the zero value.
+func (p *sessionPool) holderOf(key int64) localHolder {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range p.sessions {
+		s.mu.Lock()
+		h := s.carried[key]
+		has := h != nil && h.has
+		s.mu.Unlock()
+		if has {
+			holder := localHolder{owner: h.owner, sign: s.sign, ttl: s.ttl}
+			if s.users == 1 && !h.shared {
+				holder.released = p.nextChange()
+			}
+			return holder
+		}
+	}
+	return localHolder{}
+}
+
+// expire ends s if it has been unused for too long.
+func (p *sessionPool) expire(s *session) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s.users > 0 || s.draining || s.idleSince.IsZero() || isRecent(s.idleSince, maxSpareIdle) {
+		return
+	}
+	spare := slices.ContainsFunc(p.sessions, func(other *session) bool { return other != s && other.ttl == s.ttl && !other.draining })
+	if spare || !isRecent(s.idleSince, maxIdle) {
+		p.drain(s)
+	}
+}
+
+// remove forgets a session that has ended.
+func (p *sessionPool) remove(s *session) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sessions = slices.DeleteFunc(p.sessions, func(other *session) bool { return other == s })
+	p.notify()
+}
+
+func (p *sessionPool) all() []*session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.sessions)
+}
+
+// close ends the sessions. One with a lock that was not freed is left to expire.
+func (p *sessionPool) close() {
+	p.mu.Lock()
+	p.closed = true
+	for _, s := range p.sessions {
+		s.draining = true
+	}
+	p.mu.Unlock()
+	for _, s := range p.all() {
+		if s.holds() {
+			s.abandon()
+		} else {
+			s.end(errClosed)
+		}
+	}
+}

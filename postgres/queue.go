@@ -1,0 +1,272 @@
+package postgres
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// A blocked statement holds a snapshot, for which VACUUM and CREATE INDEX CONCURRENTLY wait.
+// So a waiter blocks in slices. It first waits for a second lock, the queue's, and holds
+// that until it has the lock itself. So the first in line keeps its place between slices,
+// and new readers cannot pass it.
+const (
+	// slice is how long the first in line blocks at a time.
+	slice = 150 * time.Millisecond
+	// maxSlice is the limit beside programs that block for the lock without slices.
+	maxSlice = time.Minute
+	// The other waiters all queue again within requeueWindow after each multiple of
+	// requeuePeriod on the server's clock, the oldest first, so they roughly keep their order.
+	// The sum is below the default deadlock_timeout, from which log_lock_waits logs.
+	requeuePeriod = 800 * time.Millisecond
+	requeueWindow = 100 * time.Millisecond
+	// waiterTimeout replaces the TTL of a waiter's session, until the waiter has confirmed its
+	// grant: it may have been stopped or cut off while it waited.
+	waiterTimeout = 2 * time.Second
+	// maxTurn is how long the first in line keeps a session that other waiters want.
+	maxTurn = 3 * time.Second
+	// quickFor is for how long after a quick hand-off waiters expect another.
+	quickFor = time.Second
+)
+
+// timeout limits a slice. With align, it counts from the last multiple of that on the
+// server's clock.
+type timeout struct{ limit, align time.Duration }
+
+// nextSlice returns the timeout for the queue's lock, or for the lock itself.
+func (h *history) nextSlice(first bool) timeout {
+	waited := driver.Now().Sub(h.began)
+	switch {
+	case !first:
+		const halving = 3 * time.Second // the wait after which a waiter is in the middle of the window
+		return timeout{requeuePeriod + time.Duration(float64(requeueWindow)*float64(halving)/float64(halving+waited)), requeuePeriod}
+	case h.rivals: // each new slice would start behind them, and they hold snapshots anyway
+		return timeout{limit: min(max(4*waited, 2*time.Second), maxSlice)}
+	}
+	return timeout{limit: slice}
+}
+
+// attempt is a waiter's stay in the server's queue. It has its session's turn throughout.
+type attempt struct {
+	*waiter
+	s        *session
+	seen     *history
+	borrowed bool   // the session is shared, so the stay is short
+	first    bool   // the session has the queue's lock
+	answer   string // if the session has the lock: the value for [token]
+}
+
+// run ends with the lock granted to the waiter's claims for the full TTL, or with nothing
+// left at the server.
+func (a *attempt) run() {
+	granted := false
+	if a.s.enter(a.st.life) == nil {
+		if a.s.beginWait(a.key, a.borrowed) {
+			err := a.block()
+			if granted = err == nil && a.answer != "" && a.setIdleTimeout(a.ttl) == nil && a.finish(a.s, a.answer); !granted {
+				a.cleanUp(err != nil)
+			}
+			a.s.endWait()
+		}
+		a.s.leave()
+	}
+	if !granted {
+		a.st.pool.leave(a.s)
+	}
+}
+
+// beginWait returns false if the session has the lock: the server would grant it again.
+func (s *session) beginWait(key int64, borrowed bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.queued = s.why == nil && s.carried[key] == nil
+	s.alone = !borrowed
+	return s.queued
+}
+
+func (s *session) endWait() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.queued = false
+}
+
+// block waits until the session has the lock, or is needed no longer or elsewhere.
+func (a *attempt) block() error {
+	if a.borrowed {
+		err := a.step(timeout{limit: borrowSlice})
+		if err == nil && a.first {
+			err = a.step(timeout{limit: borrowSlice})
+		}
+		return err
+	}
+	ws, began := &a.st.waiters, driver.Now()
+	ws.mu.Lock()
+	quick := !a.seen.looked && len(a.seen.signs) == 0 && isRecent(ws.quick, quickFor)
+	ws.mu.Unlock()
+	err := a.setIdleTimeout(min(waiterTimeout, a.ttl))
+	if err == nil && quick {
+		err = a.quickStep()
+	}
+	timedOut := quick && a.answer == ""
+	for behind := false; err == nil && a.answer == "" && !a.isOver(); {
+		if timedOut && (a.st.pool.isNeeded(a.ttl) || ws.wanting.Load() > 0 && (!a.first || !isRecent(began, maxTurn))) {
+			break
+		}
+		if err = a.lookUp(behind); err == nil {
+			behind = !a.first
+			err = a.step(a.seen.nextSlice(a.first))
+			timedOut = timedOut || a.answer == "" && !(behind && a.first)
+		}
+	}
+	if a.answer != "" && !timedOut && isRecent(a.seen.began, requeuePeriod) {
+		ws.mu.Lock()
+		ws.quick = driver.Now()
+		ws.mu.Unlock()
+	}
+	return err
+}
+
+func (a *attempt) lookUp(behind bool) error {
+	a.s.write(holders, array(a.key))
+	err := a.s.exec()
+	if err == nil {
+		a.recordLeft(a.seen.update(parseLockTable(a.s.x.rows), a.key, behind))
+	}
+	return err
+}
+
+// quickStep waits for both locks in one round trip, without a look at the holder.
+func (a *attempt) quickStep() error {
+	a.writeEnqueue(timeout{limit: requeuePeriod}, false)
+	a.writeTake(timeout{limit: slice}, false)
+	return a.exec(requeuePeriod + slice)
+}
+
+// step waits for one slice.
+func (a *attempt) step(t timeout) error {
+	quiet := !a.st.loud.Load()
+	if a.first {
+		a.writeTake(t, quiet)
+	} else {
+		a.writeEnqueue(t, quiet)
+	}
+	if t.limit > time.Second {
+		defer a.stopIfVacated()()
+	}
+	err := a.exec(t.limit)
+	if quiet && (isCode(err, "42501") || isCode(err, "42704")) && len(a.s.x.rows) == 1 { // the user may not use PL/pgSQL
+		a.st.loud.Store(true)
+		return nil
+	}
+	return err
+}
+
+// stopIfVacated ends the session if the last claim leaves before the returned function is
+// called. There is no other safe way to end a long statement.
+func (a *attempt) stopIfVacated() func() {
+	over, exited := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(exited)
+		for !a.isOver() {
+			select {
+			case <-a.vacated:
+			case <-a.done:
+			case <-over:
+				return
+			}
+		}
+		a.s.stop(errClosed, false)
+	}()
+	return func() { close(over); <-exited }
+}
+
+func (a *attempt) writeEnqueue(t timeout, quiet bool) {
+	key := strconv.FormatInt(queueOf(a.key), 10)
+	a.writeBlock(exclusiveMode, key, t, quiet)
+	a.s.write(becomeFirst, key)
+}
+
+func (a *attempt) writeTake(t timeout, quiet bool) {
+	mode, key := exclusiveMode, strconv.FormatInt(a.key, 10)
+	if a.shared {
+		mode = sharedMode
+	}
+	a.writeBlock(mode, key, t, quiet)
+	take := mode.take
+	if a.fenced && !a.shared {
+		take = takeFenced
+	}
+	a.s.write(take, key, strconv.FormatInt(queueOf(a.key), 10), array(a.seen.signs...), millis(a.seen.delay()), strconv.FormatBool(a.borrowed))
+}
+
+func (a *attempt) writeBlock(mode lockMode, key string, t timeout, quiet bool) {
+	if quiet {
+		a.s.write(setBlockParams, key, millis(t.limit), millis(t.align))
+		a.s.write(mode.blockQuietly)
+	} else {
+		a.s.write(mode.block, key, millis(t.limit), millis(t.align))
+	}
+}
+
+// exec sends a step that blocks for up to limit, and records what the session has got.
+func (a *attempt) exec(limit time.Duration) error {
+	if a.first && !a.borrowed {
+		limit += lockDelay
+	}
+	a.s.mu.Lock()
+	a.s.lasts = int(limit / a.s.tick())
+	a.s.mu.Unlock()
+	err := a.s.exec()
+	for _, row := range a.s.x.rows { // a session keeps its locks even if a later statement fails
+		switch row {
+		case "", "f":
+		case isFirst:
+			a.first = true
+		default:
+			a.first, a.answer = false, row
+		}
+	}
+	if isCode(err, "55P03") && a.answer == "" {
+		return nil
+	}
+	return err
+}
+
+// setIdleTimeout sets the silence after which the server ends a waiter's own session. It
+// needs its own transaction, since one that times out changes no setting.
+func (a *attempt) setIdleTimeout(d time.Duration) error {
+	if a.borrowed {
+		return nil
+	}
+	a.s.write(ping, a.s.timeOut(), millis(d))
+	return a.s.exec()
+}
+
+// cleanUp frees what the session has got, or may have got if a statement failed.
+func (a *attempt) cleanUp(failed bool) {
+	if a.s.dead() != nil {
+		return
+	}
+	free := func(do deed, key int64) error {
+		a.s.write(acts[do].one, strconv.FormatInt(key, 10))
+		return a.s.exec()
+	}
+	var err error
+	if a.answer != "" || failed {
+		do := unlocks
+		if a.shared {
+			do = unlocksShared
+		}
+		err = free(do, a.key)
+	}
+	if err == nil && (a.first || failed) {
+		err = free(unlocks, queueOf(a.key))
+	}
+	if err == nil {
+		err = a.setIdleTimeout(a.ttl)
+	}
+	if err != nil {
+		a.s.stop(err, false)
+	}
+}

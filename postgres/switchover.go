@@ -1,0 +1,123 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/jitter"
+)
+
+// After a switchover the old primary may stay up. New processes then take locks at the new
+// one, so running processes must leave the old one although their sessions still work.
+
+// probeInterval is the longest pause between two checks of where a new connection leads.
+const probeInterval = 10 * time.Second
+
+// serverID is an SQL expression that differs between servers, even if one is a copy of the other.
+const serverID = "extract(epoch FROM pg_postmaster_start_time())::text"
+
+var (
+	errMoved    = fmt.Errorf("%w: new connections reach another server, as after a switchover", driver.ErrUnavailable)
+	errReadOnly = fmt.Errorf("%w: the server has become read-only, as in a switchover", driver.ErrUnavailable)
+)
+
+// requireWritable makes every statement of the session check that the server has not been
+// made read-only since. ALTER DATABASE and ALTER ROLE change only new sessions, so it reads
+// their settings from the catalog if it may.
+func (s *session) requireWritable(ctx context.Context) error {
+	const setting = " AND current_setting('default_transaction_read_only') = 'off'"
+	catalog := ` AND NOT EXISTS (SELECT FROM pg_db_role_setting WHERE setdatabase IN (0, '` + s.database + `'::oid)
+		AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user) AND setconfig::text ~* 'default_transaction_read_only=(on|t|y|1)')`
+	for _, condition := range []string{setting + catalog, setting} {
+		row, err := ask(ctx, s.conn, "SELECT 1 WHERE true"+condition)
+		if err != nil && !isCode(err, "42501") {
+			return err
+		}
+		if len(row) > 0 {
+			s.writable = condition
+			break
+		}
+	}
+	return nil
+}
+
+// watch runs until Close. It opens no connection while the store has no session.
+func (st *store) watch() {
+	for {
+		select {
+		case <-time.After(probeInterval - jitter.N(probeInterval/5)):
+		case <-st.life.Done():
+			return
+		}
+		st.standby.closeIfIdle(probeInterval)
+		if len(st.pool.all()) == 0 {
+			st.resolver.refresh(st.life)
+		} else {
+			st.probe()
+		}
+	}
+}
+
+// probe connects as a new process would. A failure proves nothing about the sessions.
+func (st *store) probe() {
+	sessions := st.pool.all()
+	var server string
+	conn, err := st.dialOnce(st.life, dialling{ttl: time.Minute, greet: func(ctx context.Context, c *pgconn.PgConn) (err error) {
+		server, err = primaryID(ctx, c)
+		return err
+	}})
+	if err == nil {
+		stopUnlessOn(server, sessions)
+		closeConn(conn)
+	}
+}
+
+// primaryID returns the serverID, or errReplica.
+func primaryID(ctx context.Context, c *pgconn.PgConn) (string, error) {
+	row, err := ask(ctx, c, "SELECT "+serverID+" WHERE NOT pg_is_in_recovery()")
+	switch {
+	case err != nil:
+		return "", err
+	case len(row) == 0:
+		return "", errReplica
+	}
+	return string(row[0]), nil
+}
+
+func stopUnlessOn(server string, sessions []*session) {
+	for _, s := range sessions {
+		if s.server != server {
+			s.stop(errMoved, false)
+		}
+	}
+}
+
+// follow warns if the server's timeline has changed. The WAL of a new primary may lack what
+// the old one had confirmed, and then tokens go backwards.
+func (st *store) follow(timeline string) {
+	st.mu.Lock()
+	was := st.timeline
+	st.timeline = timeline
+	st.mu.Unlock()
+	if was == "" || was == timeline {
+		return
+	}
+	ctx, cancel := context.WithTimeout(st.life, time.Second)
+	defer cancel()
+	_, _ = interruptible(ctx, func() (struct{}, error) {
+		st.o.Logger.Warn("lock: Postgres has a new timeline, as after a failover: if the new primary may lack commits of the old one, raise the token base above the highest token that the storage has seen",
+			"was", was, "is", timeline)
+		return struct{}{}, nil
+	}, nil)
+}
+
+// latest returns the timeline that the newest session saw.
+func (st *store) latest() string {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.timeline
+}

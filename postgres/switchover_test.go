@@ -1,0 +1,161 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/interlock-go/lock"
+)
+
+func openURL(t testing.TB, url string, opts ...lock.SetupOption) lock.Locker {
+	t.Helper()
+	l, err := lock.Open(t.Context(), url, opts...)
+	must(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+// lockerWith returns a Locker on a pool whose configuration was changed.
+func lockerWith(t testing.TB, url string, change func(*pgxpool.Config)) lock.Locker {
+	t.Helper()
+	config, err := pgxpool.ParseConfig(url)
+	must(t, err)
+	change(config)
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	must(t, err)
+	t.Cleanup(pool.Close)
+	l, err := New(t.Context(), pool, Options{})
+	must(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func execAll(t testing.TB, admin *pgxpool.Pool, statements ...string) {
+	t.Helper()
+	for _, statement := range statements {
+		_, err := admin.Exec(t.Context(), statement)
+		must(t, err)
+	}
+}
+
+func TestReadOnlyServerGrantsNoLocks(t *testing.T) {
+	t.Parallel()
+	for _, scope := range []string{"SYSTEM", "DATABASE postgres", "ROLE app"} {
+		t.Run(scope, func(t *testing.T) {
+			old, current := own(t), own(t)
+			admin := poolOf(t, old.URL())
+			execAll(t, admin, "CREATE ROLE app LOGIN")
+			execAll(t, poolOf(t, current.URL()), "CREATE ROLE app LOGIN")
+			url := "postgres://app@" + old.Addr() + "," + current.Addr() + "/postgres?sslmode=disable&target_session_attrs=read-write"
+			running := openURL(t, url)
+			held, err := running.Acquire(t.Context(), "held")
+			must(t, err)
+			waiter := acquireInBackground(t, openURL(t, url), "held")
+			seesHolder(t, admin, "held")
+
+			execAll(t, admin, "ALTER "+scope+" SET default_transaction_read_only = on", "SELECT pg_reload_conf()")
+			within(t, 20*time.Second, "new sessions are read-only", func() bool {
+				conn, err := pgx.Connect(t.Context(), strings.Replace(old.URL(), "postgres@", "app@", 1))
+				must(t, err)
+				defer conn.Close(t.Context())
+				var setting string
+				must(t, conn.QueryRow(t.Context(), "SHOW transaction_read_only").Scan(&setting))
+				return setting == "on"
+			})
+			started := openURL(t, url)
+			_, err = started.Acquire(t.Context(), "n")
+			must(t, err)
+			within(t, 20*time.Second, "the running Locker asks the new server", func() bool {
+				_, err := running.TryAcquire(t.Context(), "n")
+				if err == nil {
+					t.Fatal("two have the lock")
+				}
+				return errors.Is(err, lock.ErrHeld)
+			})
+			if !errors.Is(held.Err(), lock.ErrLost) {
+				t.Errorf("a lock on the old server: %v", held.Err())
+			}
+			next(t, "the waiter", waiter)
+			if _, err := started.TryAcquire(t.Context(), "held"); !errors.Is(err, lock.ErrHeld) {
+				t.Errorf("beside a waiter that began on the old server: %v", err)
+			}
+		})
+	}
+}
+
+// Advisory locks need no write access, and with one server there is nowhere else to go.
+func TestSingleReadOnlyServerKeepsLocks(t *testing.T) {
+	t.Parallel()
+	s := own(t)
+	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	must(t, err)
+	execAll(t, poolOf(t, s.URL()), "ALTER ROLE postgres SET default_transaction_read_only = on")
+	waiter := acquireInBackground(t, openURL(t, s.URL()), "n")
+	seesHolder(t, poolOf(t, s.URL()), "n")
+	must(t, h.Release(t.Context()))
+	must(t, next(t, "the waiter", waiter).Release(t.Context()))
+}
+
+func TestLockerFollowsAHostName_Long(t *testing.T) {
+	t.Parallel()
+	old, current := own(t), own(t)
+	var addr atomic.Value
+	addr.Store(old.Addr())
+	l := lockerWith(t, old.URL(), func(c *pgxpool.Config) {
+		c.ConnConfig.LookupFunc = func(context.Context, string) ([]string, error) { return []string{addr.Load().(string)}, nil }
+	})
+	held, err := l.Acquire(t.Context(), "held")
+	must(t, err)
+	addr.Store(current.Addr())
+	within(t, 25*time.Second, "the lock on the old server is lost", func() bool { return held.Err() != nil })
+	_, err = l.Acquire(t.Context(), "n")
+	must(t, err)
+	if _, err := openURL(t, current.URL()).TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
+		t.Errorf("a second client of the new server: %v", err)
+	}
+}
+
+// With a dead first nameserver, each lookup takes longer than a TryAcquire may.
+func TestSlowLookups_Long(t *testing.T) {
+	t.Parallel()
+	s := databaseFor(t)
+	l := lockerWith(t, s.URL(), func(c *pgxpool.Config) {
+		c.ConnConfig.LookupFunc = func(ctx context.Context, _ string) ([]string, error) {
+			select {
+			case <-time.After(5100 * time.Millisecond):
+				return []string{s.Addr()}, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	})
+	time.Sleep(31 * time.Second) // the answer that New got is too old now
+	h, err := l.TryAcquire(t.Context(), "n")
+	must(t, err)
+	must(t, h.Release(t.Context()))
+}
+
+func TestHangingBeforeConnect_Long(t *testing.T) {
+	t.Parallel()
+	var hang atomic.Bool
+	l := lockerWith(t, databaseFor(t).URL(), func(c *pgxpool.Config) {
+		c.BeforeConnect = func(context.Context, *pgx.ConnConfig) error {
+			if hang.Swap(false) {
+				<-t.Context().Done()
+			}
+			return nil
+		}
+	})
+	hang.Store(true)
+	h, err := l.Acquire(t.Context(), "n", lock.MaxWait(30*time.Second))
+	must(t, err)
+	must(t, h.Release(t.Context()))
+	must(t, l.Close())
+}
