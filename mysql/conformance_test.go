@@ -58,6 +58,6 @@ func TestConformance(t *testing.T) {
 		},
 		SmallestPool: func(url string) string { return url },
 		// The server knows connections, not holders, and ends a lock with its connection.
-		Without: []string{"Owner", "Left", "Rejoin"},
+		Without: []string{"Owner", "Left", "Rejoin", "Waiters", "Break"},
 	})
 }

@@ -11,6 +11,7 @@ import (
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/urltls"
 )
 
 var (
@@ -36,6 +37,8 @@ func failure(err error) error {
 	switch {
 	case err == nil, errors.Is(err, driver.ErrUnavailable), errors.Is(err, driver.ErrUnsupported):
 		return err
+	case urltls.IsLasting(err), errors.Is(err, client.ErrNoTLS):
+		return err
 	case errors.As(err, &refusal) && !slices.Contains(passing, refusal.Number):
 		return err
 	}
@@ -45,15 +48,17 @@ func failure(err error) error {
 // suitable returns an error if the server's locks do not exclude all clients that they
 // should.
 func suitable(ctx context.Context, conn *sql.Conn, greeted uint32) error {
-	var id uint64 // "+ 0", since ProxySQL answers the plain question itself
-	if err := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID() + 0").Scan(&id); err != nil {
+	var id uint64  // "+ 0", since ProxySQL answers the plain question itself
+	var ndb string // no variable says whether the engine is on
+	if err := conn.QueryRowContext(ctx, `SELECT CONNECTION_ID() + 0, COUNT(*) FROM information_schema.ENGINES
+		WHERE LOWER(ENGINE) = 'ndbcluster' AND SUPPORT IN ('YES', 'DEFAULT')`).Scan(&id, &ndb); err != nil {
 		return err
 	}
 	if uint32(id) != greeted {
 		return fmt.Errorf("%w: a proxy answers in the server's place, and may give a statement to another server", driver.ErrUnsupported)
 	}
 	rows, err := conn.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE Variable_name IN
-		('read_only', 'innodb_read_only', 'wsrep_on', 'group_replication_group_name', 'group_replication_single_primary_mode', 'ndbcluster', 'version')`)
+		('read_only', 'innodb_read_only', 'wsrep_on', 'group_replication_group_name', 'group_replication_single_primary_mode', 'version')`)
 	if err != nil {
 		return err
 	}
@@ -69,6 +74,7 @@ func suitable(ctx context.Context, conn *sql.Conn, greeted uint32) error {
 	if err := rows.Err(); err != nil {
 		return err
 	}
+	is["ndbcluster"] = ndb
 	return excludes(is)
 }
 

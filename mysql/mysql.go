@@ -12,7 +12,7 @@
 // # How it waits
 //
 // A waiter asks ten times a second, and at once when the same Locker has freed the lock.
-// There is no order between clients.
+// One waiter reserves the next turn, so clients get about equal shares, in no fixed order.
 //
 // # What breaks it
 //
@@ -22,8 +22,8 @@
 // protocol. There are no fencing tokens.
 //
 // When a connection breaks, the server frees its locks at once. If the network hides that
-// from the holder, it learns of the loss from its next renewal, within a third of the
-// TTL. Until then another can have the lock too.
+// from the holder, it learns of the loss from its next ping, a second later, or when
+// its TTL runs out if nothing answers. Until then another can have the lock too.
 //
 // # URL and options
 //
@@ -38,20 +38,24 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 )
 
 // Store keeps locks in one server. Its methods may be called concurrently.
 type Store struct {
 	config *client.Config
+	spare  atomic.Pointer[conn] // see withConn
+	life   context.Context      // ends with Close
+	stop   context.CancelFunc
 
 	mu       sync.Mutex
 	sessions map[time.Duration]*session // those that take new locks, by their timeout
@@ -64,7 +68,11 @@ func New(ctx context.Context, config *client.Config, opts ...lock.SetupOption) (
 	if err != nil {
 		return nil, err
 	}
-	return lock.New(s, opts...)
+	l, err := lock.New(s, opts...)
+	if err != nil {
+		_ = s.Close() // it cannot fail
+	}
+	return l, err
 }
 
 func newStore(ctx context.Context, config *client.Config) (*Store, error) {
@@ -78,13 +86,22 @@ func newStore(ctx context.Context, config *client.Config) (*Store, error) {
 	config.ReadTimeout, config.WriteTimeout = 0, 0 // a single late answer would end a session and its locks
 	config.Logger = &client.NopLogger{}            // the errors contain what it would print
 	s := &Store{config: config, sessions: make(map[time.Duration]*session)}
-	probe := newSession(s.config, time.Minute)
-	defer probe.end(net.ErrClosed)
-	if a := probe.do(ctx, []request{{op: driver.Free}}); a[0].State == driver.Unknown {
-		return nil, a[0].Err
+	s.life, s.stop = context.WithCancel(context.Background())
+	err := s.withConn(ctx, func(c *conn) error {
+		if c.readOnly && checkup.IsReadOnly(ctx) {
+			return nil // Checkup reports it
+		}
+		return c.checkLocks(ctx, newMark(), time.Minute)
+	})
+	if err != nil {
+		s.stop()
+		return nil, err
 	}
 	return s, nil
 }
+
+// batchSize is the most locks that one statement names.
+const batchSize = 64
 
 // Traits implements [driver.Store].
 func (s *Store) Traits() driver.Traits {
@@ -92,7 +109,7 @@ func (s *Store) Traits() driver.Traits {
 		Backend: "mysql", Ends: driver.EndsClock,
 		MinTTL: time.Second, MaxTTL: 24 * time.Hour,
 		Survives: driver.FaultClock,
-	}, Tied: true, Slack: 50 * time.Millisecond, Batch: 64, Calls: 2}
+	}, Tied: true, Slack: 50 * time.Millisecond, Batch: batchSize, Calls: 2}
 }
 
 // Do implements [driver.Store]. All requests for a session are one statement.
@@ -117,11 +134,16 @@ func (s *Store) Do(ctx context.Context, claims []*driver.Claim) {
 // route returns the session for a claim's request, or nil if it has answered the claim
 // itself.
 func (s *Store) route(c *driver.Claim) (*session, request) {
-	r := request{claim: c, op: c.Op, name: lockName(c.Name), holder: holder{id: c.ID, owner: c.Owner, lost: c.Lost}}
+	r := request{claim: c, op: c.Op, queue: c.Queue, name: lockName(c.Name), holder: holder{id: c.ID, owner: c.Owner, lost: c.Lost}}
 	if c.Keep > 0 {
 		r.op = driver.Renew
 	}
 	on, _ := c.Data.(*session)
+	if on != nil && c.Op == driver.Free {
+		on.mu.Lock()
+		on.stopWaiting(r)
+		on.mu.Unlock()
+	}
 	switch {
 	case on != nil && on.has(r.name, r.id) && (c.Op != driver.Take || !on.giveUp(r.name)):
 		if on.ctx.Err() != nil {
@@ -168,7 +190,7 @@ func (s *Store) session(timeout time.Duration) *session {
 		if on != nil {
 			on.leave()
 		}
-		on = newSession(s.config, timeout)
+		on = newSession(s, timeout)
 		s.sessions[timeout] = on
 	}
 	return on
@@ -176,6 +198,10 @@ func (s *Store) session(timeout time.Duration) *session {
 
 // Close ends the connections. One that still has locks is left to expire at the server.
 func (s *Store) Close() error {
+	if c := s.spare.Swap(nil); c != nil {
+		c.close() // before the process exits, or the server logs an aborted connection
+	}
+	s.stop()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, on := range s.sessions {

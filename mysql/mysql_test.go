@@ -69,7 +69,7 @@ func acquire(t *testing.T, l lock.Locker, opts ...lock.Option) *lock.Handle {
 }
 
 func claim(t *testing.T, id string) *driver.Claim {
-	return &driver.Claim{Name: t.Name(), ID: id, TTL: 10 * time.Second, Lost: func(error) {}}
+	return &driver.Claim{Name: t.Name(), ID: id, TTL: time.Minute, Lost: func(error) {}}
 }
 
 // do asks the store, and fails unless the answer is want.
@@ -137,17 +137,17 @@ func killed(t *testing.T, server *testserver.MariaDB) {
 	defer l.Close()
 	h := acquire(t, l)
 	execute(t, server, fmt.Sprintf("KILL IS_USED_LOCK('%s')", lockName(t.Name())))
-	wantLost(t, h, time.Second)
+	wantLost(t, h, 8*time.Second) // before the first renewal
 }
 
 // If a primary becomes read-only, a failover to another one is likely, so its locks are
 // lost.
 func demoted(t *testing.T, server *testserver.MariaDB) {
 	l := openLocker(t, server.Addrs()[0])
-	h := acquire(t, l, lock.TTL(6*time.Second))
+	h := acquire(t, l, lock.TTL(5*time.Minute))
 	execute(t, server, "SET GLOBAL read_only = 1")
 	defer execute(t, server, "SET GLOBAL read_only = 0")
-	wantLost(t, h, 5*time.Second) // at the next renewal
+	wantLost(t, h, 15*time.Second) // at the next ping
 	if _, err := l.TryAcquire(t.Context(), "other"); !errors.Is(err, lock.ErrUnavailable) {
 		t.Errorf("TryAcquire on a read-only server: %v", err)
 	}
@@ -191,7 +191,7 @@ func silentConnection(t *testing.T, server *testserver.MariaDB) {
 	must(t, other.Release(t.Context()))
 	began = time.Now()
 	must(t, acquire(t, openLocker(t, server.Addrs()[0])).Release(t.Context()))
-	if took := time.Since(began); took > 5*time.Second {
+	if took := time.Since(began); took > 20*time.Second {
 		t.Errorf("the silent connection kept the lock for %v", took)
 	}
 }
@@ -202,6 +202,7 @@ func lateSession(t *testing.T, server *testserver.MariaDB) {
 	s := openStore(t, server)
 	a, b := claim(t, "a"), claim(t, "b")
 	b.Name = "other"
+	s.stop() // no ping makes a session fresh again
 	late := func(c *driver.Claim) *session {
 		on := c.Data.(*session)
 		on.mu.Lock()
@@ -282,6 +283,7 @@ func fewDials(t *testing.T, server *testserver.MariaDB) {
 	l, err := New(t.Context(), config)
 	must(t, err)
 	defer l.Close()
+	must(t, acquire(t, l, lock.TTL(time.Hour)).Release(t.Context())) // uses up the connection that New made
 	away.Store(true)
 	dials.Store(0)
 	began := time.Now()

@@ -2,12 +2,8 @@ package mysql
 
 import (
 	"context"
-	crand "crypto/rand"
 	"database/sql"
 	"errors"
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"strings"
 	"sync"
 	"time"
@@ -27,9 +23,10 @@ type session struct {
 
 	ctx  context.Context // ends with the session; its cause says why
 	stop context.CancelCauseFunc
-	turn chan struct{} // a semaphore for the use of db and conn
-	db   *sql.DB
-	conn *sql.Conn
+	turn chan struct{} // a semaphore for the use of conn
+	conn *conn
+
+	unreserve chan struct{} // gets a value when a reservation is no longer needed
 
 	mu    sync.Mutex
 	asked driver.Instant     // when the last statement was sent
@@ -38,6 +35,10 @@ type session struct {
 	stray []string           // locks that it may still get for claims that have gone elsewhere
 	calls int                // how many calls of do are under way
 	left  bool               // it gets no new locks, and ends after the last one
+
+	used    driver.Instant     // when it was last chosen for a Take
+	dialing bool               // it has not reached the server yet
+	waiters map[string]*waiter // by the lock's name
 
 	ending sync.Once
 }
@@ -52,74 +53,56 @@ type holder struct {
 }
 
 const (
-	patience = 5 * time.Second        // the longest wait for a new session, and for a statement on a session without locks
+	patience = 5 * time.Second        // the longest wait for an answer on a connection without locks
 	late     = 2 * time.Second        // a session without an answer for this long gets no new locks
 	lookEach = 100 * time.Millisecond // the average interval at which a waiter asks
 )
 
-func newSession(config *client.Config, timeout time.Duration) *session {
+func newSession(store *Store, timeout time.Duration) *session {
+	now := driver.Now()
 	s := &session{
-		began: driver.Now(), timeout: timeout, mark: "interlock-session/" + crand.Text(),
-		turn: make(chan struct{}, 1), asked: driver.Now(), busy: true, locks: make(map[string]*holder),
+		began: now, timeout: timeout, mark: newMark(), turn: make(chan struct{}, 1), unreserve: make(chan struct{}, 1),
+		asked: now, used: now, busy: true, dialing: true, locks: make(map[string]*holder), waiters: make(map[string]*waiter),
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	s.turn <- struct{}{}
-	go func() {
-		defer func() { <-s.turn }()
-		if err := s.connect(config.Clone()); err != nil {
-			s.end(failure(err))
-		}
-	}()
+	go s.run(store)
 	return s
 }
 
-func (s *session) connect(config *client.Config) error {
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+// run connects, and then watches the connection until it ends. It begins with the turn.
+func (s *session) run(store *Store) {
+	err := s.connect(store)
+	if err != nil {
+		s.end(err)
+	}
+	<-s.turn
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(store.life)
 	defer cancel()
-	dial := config.DialFunc
-	if dial == nil {
-		dial = new(net.Dialer).DialContext
-	}
-	var l *link
-	config.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		l = newLink(conn)
-		return l, nil
-	}
-	connector, err := client.NewConnector(config)
+	go s.keepAliveLoop(ctx)
+	go s.verifyLoop(ctx, store)
+	<-s.conn.link.over
+	s.end(errEnded)
+}
+
+func (s *session) connect(store *Store) (err error) {
+	s.conn, err = store.getConn(s.ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.asked, s.dialing = driver.Now(), false
+	})
 	if err != nil {
 		return err
 	}
-	s.db = sql.OpenDB(connector)
-	if s.conn, err = s.db.Conn(ctx); err != nil {
+	if err := s.conn.checkLocks(s.ctx, s.mark, s.timeout); err != nil {
 		return err
 	}
-	if err := suitable(ctx, s.conn, l.number()); err != nil {
-		return err
-	}
-	seconds := int(s.timeout / time.Second)
-	if _, err := s.conn.ExecContext(ctx, fmt.Sprintf("SET SESSION autocommit=1, wait_timeout=%d, net_read_timeout=%[1]d", seconds)); err != nil {
-		return err
-	}
-	// Older servers free a connection's lock when it takes another one: the second lock
-	// shows that.
-	if _, _, err := s.query("GET_LOCK('" + s.mark + "', 0) + GET_LOCK('" + s.mark + "/2', 0)"); err != nil {
-		return err
-	}
-	is, _, err := s.query("IS_USED_LOCK('"+s.mark+"') = CONNECTION_ID()", "@@wait_timeout")
-	if err != nil {
-		return err
-	}
-	if is[0] != 1 || is[1] != int64(seconds) {
-		return errUnlike
-	}
-	go func() {
-		<-l.over
-		s.end(errEnded)
-	}()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.busy = false
 	return nil
 }
 
@@ -128,6 +111,7 @@ type request struct {
 	claim *driver.Claim // only Store.Do may write to it
 	op    driver.Op
 	name  string // of the lock at the server
+	queue bool   // the claim will wait
 	holder
 	dead *session // an ended session that had the claim's lock: the request asks whether the server still has that session
 }
@@ -202,8 +186,11 @@ func (s *session) expression(r request) string {
 		return "0"
 	}
 	switch r.op {
-	case driver.Take: // each GET_LOCK would need its own RELEASE_LOCK
-		return "IF(IS_USED_LOCK('" + r.name + "') = CONNECTION_ID(), 1, GET_LOCK('" + r.name + "', 0))"
+	case driver.Take:
+		if r.queue {
+			return s.waiterExpression(r)
+		}
+		return getLock(r.name)
 	case driver.Renew:
 		return "IS_USED_LOCK('" + r.name + "') = CONNECTION_ID()"
 	default:
@@ -232,13 +219,16 @@ func (s *session) answer(r request, value int64, sent driver.Instant) driver.Ans
 			return driver.Answer{Err: context.Cause(s.ctx)}
 		}
 		h.granted = true
+		s.stopWaiting(r)
 		return driver.Answer{State: driver.Granted, From: sent, Left: s.timeout}
 	case ours:
 		delete(s.locks, r.name)
 		close(h.freed)
 	}
-	again := lookEach/2 + rand.N(lookEach)
+	again := pollPause()
 	switch {
+	case r.op == driver.Take && ours && r.queue:
+		return s.waiterAnswer(r, value)
 	case r.op == driver.Take && ours:
 		return driver.Answer{State: driver.Held, Again: again}
 	case r.op == driver.Take:
@@ -361,11 +351,12 @@ func (s *session) freed(name string) <-chan struct{} {
 func (s *session) fresh() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	most := s.timeout / 2
+	most := min(s.timeout/2, maxIdle)
 	if s.busy {
 		most = min(most, late)
 	}
-	return s.ctx.Err() == nil && driver.Now().Sub(s.asked) < most
+	s.used = driver.Now() // keepAliveLoop must not end it before the caller's request
+	return s.ctx.Err() == nil && !s.left && (s.dialing || s.used.Sub(s.asked) < most)
 }
 
 // leave ends the session as soon as it has no locks and no calls. If that never comes, it
@@ -406,10 +397,7 @@ func (s *session) end(why error) {
 		go func() {
 			s.turn <- struct{}{} // for good
 			if s.conn != nil {
-				_ = s.conn.Close()
-			}
-			if s.db != nil {
-				_ = s.db.Close()
+				s.conn.close()
 			}
 		}()
 	})
