@@ -26,6 +26,7 @@ const (
 	RuleTrue  Rule = "no error without a reason"
 	RuleLast  Rule = "a caller who leaves is not told of an outage that there is not"
 	RuleClose Rule = "Close ends each call within 100 ms"
+	RuleFull  Rule = "a lock has its full TTL when Acquire returns"
 	RuleKeep  Rule = "no lock is lost without a fault"
 )
 
@@ -95,6 +96,10 @@ func (w *World) granted(a *call, h *lock.Handle) {
 	}
 	if why := torture.Together(all); why != "" {
 		w.fail(RuleOne, a.name, "%s has it, and so have %d others, of whom one is %s: %s", a.label, len(all)-1, all[1].label, why)
+	}
+	// Without a fault, only the request's round trips and the safety margin are missing.
+	if left := time.Until(h.Deadline()); a.maxHold == 0 && h.Err() == nil && left < a.ttl*7/8-10*w.latency && time.Since(w.calm(a.c, len(w.servers))) > staleBound {
+		w.fail(RuleFull, a.name, "%s has %v of its TTL of %v", a.label, left, a.ttl)
 	}
 	if w.counts && a.others == 0 && token <= last && h.Err() == nil {
 		w.fail(RuleToken, a.name, "%s has the token %d after %d", a.label, token, last)
