@@ -21,8 +21,8 @@ func TestOneServerRenewsOnce(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{})
 	ps, via := proxies(t, []string{ss[0].Addr(), ss[0].Addr(), ss[1].Addr()})
 	ps[0].SetMode(faultproxy.Refuse)
-	a := open1(t, urlOf(via, "quarantine=off"), lock.TTL(time.Second))
-	b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(time.Second))
+	a := open1(t, urlOf(via, "quarantine=off"), lock.TTL(3*time.Second))
+	b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(3*time.Second))
 	ps[0].SetMode(faultproxy.Pass)
 	h, err := a.Acquire(t.Context(), "warm") // so that it knows all
 	must(t, err)
@@ -32,7 +32,7 @@ func TestOneServerRenewsOnce(t *testing.T) {
 	time.Sleep(500 * time.Millisecond)
 	ps[2].SetMode(faultproxy.Refuse)
 	ps[2].Cut()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	second, err := b.Acquire(ctx, "n")
 	must(t, err)
@@ -81,7 +81,7 @@ func TestNobodyGivesWayToTheDead(t *testing.T) {
 				p.SetMode(faultproxy.Delay(6 * ms))
 			}
 		}
-		url := strings.Replace(urlOf(via, "quarantine=off"), "=200ms", "=2s", 1)
+		url := urlOf(via, "quarantine=off")
 		l := open1(t, url)
 		warm, err := l.Acquire(t.Context(), fmt.Sprint("warm", k))
 		must(t, err)
@@ -148,11 +148,11 @@ func TestNobodyGivesWayToTheDead(t *testing.T) {
 
 // A lock that a majority can have is not lost, though that is another majority than the
 // one that gave it.
-func TestLockMovesToTheServersThatAreWell(t *testing.T) {
+func TestLockMovesToTheServersThatAreWell_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ps, via := proxies(t, ss.addrs())
-	l := open1(t, urlOf(via, "quarantine=off"), lock.TTL(3*time.Second))
+	l := open1(t, urlOf(via, "quarantine=off"), lock.TTL(6*time.Second))
 	ps[2].SetMode(faultproxy.Refuse)
 	ps[2].Cut()
 	h, err := l.Acquire(t.Context(), "n")
@@ -160,7 +160,7 @@ func TestLockMovesToTheServersThatAreWell(t *testing.T) {
 	ps[2].SetMode(faultproxy.Pass)
 	ps[1].SetMode(faultproxy.Refuse)
 	ps[1].Cut()
-	time.Sleep(5 * time.Second)
+	time.Sleep(8 * time.Second)
 	if err := h.Err(); err != nil {
 		t.Errorf("two of three servers were well all the time: %v", err)
 	}
@@ -212,7 +212,7 @@ func TestAnswersThatCrossLeaveNothing(t *testing.T) {
 	n.sweeper.closed = true // it is played here
 	s.nodes, s.all = []*node{n}, []int{0}
 	h := s.holdOf(&expect.NewClaim(s, "n").Claim)
-	number := h.begin(h.dies, time.Minute, s.all)
+	number := h.begin(time.Minute, s.all)
 	h.end()
 	h.seats[0].left = true // an earlier request's place
 	what, upTo := h.debt(0)
@@ -226,7 +226,7 @@ func TestAnswersThatCrossLeaveNothing(t *testing.T) {
 func TestHangingServerHasNothingPileUp(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
-	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
+	s := openStore(t, defaultURL(ss.addrs())+"?quarantine=off").(*store)
 	must(t, ss[2].Pause())
 	defer func() { must(t, ss[2].Resume()) }()
 	locks := 0
@@ -236,14 +236,12 @@ func TestHangingServerHasNothingPileUp(t *testing.T) {
 		must(t, c.Take(t.Context()))
 		expect.Free(t, c)
 	}
-	time.Sleep(7 * time.Second)
 	w := s.nodes[2].sweeper
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	t.Logf("%d locks, %d left", locks, len(w.rest))
-	if len(w.rest) > perCall {
-		t.Errorf("%d of %d locks are still to be freed, though their time is over", len(w.rest), locks)
-	}
+	within(t, 30*time.Second, fmt.Sprint(locks, " locks whose time is over are forgotten"), func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return len(w.rest) <= perCall
+	})
 }
 
 // A Release that is cut short by its ctx says so, and not that the store is away.

@@ -58,6 +58,15 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		}
 		first, last = min(first, v.ahead), max(last, v.ahead)
 	}
+	for _, n := range s.nodes {
+		if _, _, wait := n.guard.seen(); wait > 0 {
+			all = append(all, checkup.Finding{
+				Grave: s.quarantineLeft() > 0, What: fmt.Sprintf("%s: it is new, restarted or emptied, and has no vote for %v more", n.addr, wait.Round(time.Second)),
+				Why:  "it may have lost locks that are still held; without a majority of votes nobody gets a lock",
+				Mend: "wait for max_ttl, which counts from when a program that takes locks first connects to it",
+			})
+		}
+	}
 	if apart := last - first; apart > 250*time.Millisecond {
 		all = append(all, checkup.Finding{
 			Grave: true, What: "the servers' clocks are " + apart.Round(time.Millisecond).String() + " apart",

@@ -12,33 +12,26 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-// TestConformance runs the suite on one server, before which it puts its proxy,
-// and on five, which it also stops.
-func TestConformance(t *testing.T) {
-	for _, mode := range []struct {
-		name    string
-		servers int
-		without []string
-	}{
-		{"one server", 1, []string{"SmallestPool", "Pause", "Restart"}},
-		{"five servers", 5, []string{"Network"}},
-	} {
-		t.Run(mode.name, func(t *testing.T) {
-			conformance.Run(t, conformance.Subject{
-				Start:        func(context.Context) (*conformance.Server, error) { return startForConformance(t, mode.servers), nil },
-				SmallestPool: func(url string) string { return url + "&pool_size=1" },
-				WithAddr: func(url, addr string) (string, error) {
-					_, params, _ := strings.Cut(url, "?")
-					return "redlock://" + addr + "?" + params, nil
-				},
-				ServerAddr: func(url string) (string, error) {
-					hosts, _, _ := strings.Cut(strings.TrimPrefix(url, "redlock://"), "?")
-					return hosts, nil
-				},
-				Without: mode.without,
-			})
-		})
-	}
+// The suite can stop five servers.
+func TestConformance(t *testing.T) { conforms(t, 5, "Network") }
+
+// It can put its proxy before only one.
+func TestConformanceOneServer_Long(t *testing.T) { conforms(t, 1, "SmallestPool", "Pause", "Restart") }
+
+func conforms(t *testing.T, servers int, without ...string) {
+	conformance.Run(t, conformance.Subject{
+		Start:        func(context.Context) (*conformance.Server, error) { return startForConformance(t, servers), nil },
+		SmallestPool: func(url string) string { return url + "&pool_size=1" },
+		WithAddr: func(url, addr string) (string, error) {
+			_, params, _ := strings.Cut(url, "?")
+			return "redlock://" + addr + "?" + params, nil
+		},
+		ServerAddr: func(url string) (string, error) {
+			hosts, _, _ := strings.Cut(strings.TrimPrefix(url, "redlock://"), "?")
+			return hosts, nil
+		},
+		Without: without,
+	})
 }
 
 func startForConformance(t *testing.T, n int) *conformance.Server {
@@ -55,7 +48,7 @@ func startForConformance(t *testing.T, n int) *conformance.Server {
 		return errors.Join(errs...)
 	}
 	return &conformance.Server{
-		URL:     strings.Replace(urlOf(ss.addrs(), "max_ttl=10m&quarantine=off"), "=200ms", "=1s", 1), // many checks run at once
+		URL:     defaultURL(ss.addrs()) + "?max_ttl=10m&quarantine=off",
 		Pause:   func() error { return ss.each((*testserver.Redis).Pause) },
 		Resume:  func() error { return ss.each((*testserver.Redis).Resume) },
 		Kill:    func() error { return ss.each((*testserver.Redis).Kill) },

@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -15,18 +14,16 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-// queueUp has a claim take its place with the servers. The first request of a store
-// finds no subscription, and brings it up.
+// queueUp has a claim take its place with the servers.
 func queueUp(t testing.TB, c *expect.Claim, s driver.Store) {
 	t.Helper()
 	c.Queue = true
-	for range 2 {
-		if err := c.Take(t.Context()); err == nil {
-			t.Fatal("nobody has the lock")
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		s.(driver.Waiter).Wait(ctx, &c.Claim)
-		cancel()
+	for _, n := range s.(*store).nodes {
+		within(t, 10*time.Second, "the subscription is up", func() bool { return n.sub.Start(t.Context()) })
+	}
+	s.(*store).waits.Store(true)
+	if err := c.Take(t.Context()); err == nil {
+		t.Fatal("nobody has the lock")
 	}
 }
 

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -54,7 +55,7 @@ func (g *guard) vote() (mark string, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if left := g.wait(); left > 0 {
-		return "", fmt.Errorf("%w: it was started or emptied less than the longest TTL ago, and has no vote for %v more (see Quarantine, for a first start)", driver.ErrUnavailable, left.Round(time.Millisecond))
+		return "", fmt.Errorf("%w: it was started or emptied less than the longest TTL ago, and has no vote for %v more (see quarantine)", driver.ErrUnavailable, left.Round(time.Millisecond))
 	}
 	return g.mark, nil
 }
@@ -109,4 +110,14 @@ func (g *guard) seen() (run string, last sample, wait time.Duration) {
 	defer g.mu.Unlock()
 	run, _, _ = strings.Cut(g.mark, " ")
 	return run, g.last, g.wait()
+}
+
+// quarantineLeft returns how long it takes at least until a majority has a vote.
+func (s *store) quarantineLeft() time.Duration {
+	waits := make([]time.Duration, len(s.nodes))
+	for i, n := range s.nodes {
+		_, _, waits[i] = n.guard.seen()
+	}
+	slices.Sort(waits)
+	return waits[s.quorum-1]
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -50,11 +51,16 @@ func (ss servers) each(do func(*testserver.Redis) error) error {
 }
 
 func urlOf(addrs []string, params string) string {
-	url := "redlock://" + strings.Join(addrs, ",") + "?node_timeout=200ms"
+	url := "redlock://" + strings.Join(addrs, ",") + "?node_timeout=2s"
 	if params != "" {
 		url += "&" + params
 	}
 	return url
+}
+
+// impatientURL is for tests in which requests are to time out.
+func impatientURL(addrs []string, params string) string {
+	return strings.Replace(urlOf(addrs, params), "=2s", "=200ms", 1)
 }
 
 func open1(t testing.TB, url string, opts ...lock.SetupOption) lock.Locker {
@@ -118,4 +124,13 @@ func members(c *expect.Claim) (n int) {
 		}
 	}
 	return n
+}
+
+// awaitEverywhere waits until all servers have the lock "n": Acquire waits only for a majority.
+func awaitEverywhere(t testing.TB, ss servers) {
+	t.Helper()
+	for _, addr := range ss.addrs() {
+		c := admin(t, addr)
+		within(t, 10*time.Second, addr+" has the lock", func() bool { return c.Exists(t.Context(), lockKey).Val() == 1 })
+	}
 }

@@ -25,6 +25,7 @@ type hold struct {
 	mu      sync.Mutex
 	number  int64          // of the last request
 	had     bool           // a majority has given the lock
+	kept    bool           // it was released, and stays for MinHold
 	over    bool           // nothing may stay at the servers
 	freed   int            // how many servers had the lock until it was freed there
 	doubts  bool           // it waits for a server that may say whether the lock was lost
@@ -36,10 +37,7 @@ type hold struct {
 
 	met []other // who had the lock somewhere at the last request; only take uses it
 
-	// For a waiter:
-	look  chan struct{}  // gets a value when Wait should look at the servers' messages
-	asked driver.Instant // when the last request was sent
-	clock []sample       // the clock of each server that answered it
+	look chan struct{} // wakes Wait
 }
 
 // seat is what one server has of a hold.
@@ -70,11 +68,10 @@ func (s *store) holdOf(c *driver.Claim) *hold {
 }
 
 // begin counts a new request to the given servers, and returns its number.
-func (h *hold) begin(now driver.Instant, ttl time.Duration, to []int) (number int64) {
+func (h *hold) begin(ttl time.Duration, to []int) (number int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.number++
-	h.asked, h.clock = now, nil
 	h.lives(ttl)
 	select {
 	case <-h.look: // this request answers the wish to look
@@ -90,7 +87,7 @@ func (h *hold) begin(now driver.Instant, ttl time.Duration, to []int) (number in
 // lives notes that a request may make the lock live for ttl. h.mu is held.
 func (h *hold) lives(ttl time.Duration) {
 	ttl = max(ttl, redisserver.QueueLife+offerTTL) // of a forgotten place in the queue
-	if end := driver.Now().Add(ttl + 2*h.s.o.NodeTimeout + clocksApart); end.Sub(h.dies) > 0 {
+	if end := driver.Now().Add(ttl + h.s.roundTimeout() + h.s.o.NodeTimeout + clocksApart); end.Sub(h.dies) > 0 {
 		h.dies = end
 	}
 }

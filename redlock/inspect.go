@@ -18,17 +18,13 @@ var _ driver.Inspector = (*store)(nil)
 
 // each calls ask for all servers at once. It returns the errors unless ask succeeds for a
 // majority.
-func (s *store) each(ask func(n *node) error) error {
-	errs := make([]error, len(s.nodes))
-	var all sync.WaitGroup
-	for i, n := range s.nodes {
-		all.Go(func() {
-			if err := ask(n); err != nil {
-				errs[i] = fmt.Errorf("%s: %w", n.addr, err)
-			}
-		})
+func (s *store) each(ctx context.Context, ask func(context.Context, *node) error) error {
+	errs := s.askAll(ctx, ask)
+	for i, err := range errs {
+		if err != nil {
+			errs[i] = fmt.Errorf("%s: %w", s.nodes[i].addr, err)
+		}
 	}
-	all.Wait()
 	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	if len(s.nodes)-len(failed) >= s.quorum {
 		return nil
@@ -54,6 +50,8 @@ func (b *ballot) add(e driver.Entry) {
 // holders returns those that have their locks on a majority. Left is how long that will
 // last.
 func (b *ballot) holders(quorum int) (all []driver.Entry) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for _, votes := range b.votes {
 		if len(votes) < quorum {
 			continue
@@ -69,7 +67,7 @@ func (b *ballot) holders(quorum int) (all []driver.Entry) {
 func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
 	var b ballot
 	var waiting []driver.Entry
-	err := s.each(func(n *node) error {
+	err := s.each(ctx, func(ctx context.Context, n *node) error {
 		all, err := redisserver.Inspect(ctx, n.client, s.o.Prefix, name)
 		if len(all) > 0 && !all[0].Waits {
 			b.add(all[0])
@@ -85,14 +83,17 @@ func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error
 	if err != nil {
 		return nil, err
 	}
-	return append(b.holders(s.quorum), waiting...), nil
+	holders := b.holders(s.quorum)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return append(holders, waiting...), nil
 }
 
 // List implements [driver.Inspector].
 func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	return func(yield func(driver.Entry, error) bool) {
 		var b ballot
-		err := s.each(func(n *node) error {
+		err := s.each(ctx, func(ctx context.Context, n *node) error {
 			for e, err := range redisserver.List(ctx, n.client, s.o.Prefix, prefix) {
 				if err != nil {
 					return err
@@ -113,10 +114,10 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 	}
 }
 
-// Revoke implements [driver.Inspector]. It does not change the time to live at the servers.
+// Revoke implements [driver.Inspector]. It frees only a lock that its holder has released.
 func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 	var others atomic.Int32
-	err := s.each(func(n *node) error {
+	err := s.each(ctx, func(ctx context.Context, n *node) error {
 		err := redisserver.Revoke(ctx, n.client, s.o.Prefix, e)
 		if errors.Is(err, driver.ErrTaken) {
 			others.Add(1)

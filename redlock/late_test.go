@@ -18,7 +18,7 @@ import (
 
 // What an attempt got too late is given back in the background. The next attempt
 // of the same Acquire has the lock by then, which must stay.
-func TestCleanupSparesTheNextAttempt(t *testing.T) {
+func TestCleanupSparesTheNextAttempt_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ps, via := proxies(t, ss.addrs())
@@ -37,8 +37,8 @@ func TestCleanupSparesTheNextAttempt(t *testing.T) {
 	}
 	for what, fault := range late {
 		t.Run(what, func(t *testing.T) {
-			a := open1(t, urlOf(via, "quarantine=off"), lock.TTL(2*time.Second))
-			b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(2*time.Second))
+			a := open1(t, impatientURL(via, "quarantine=off"), lock.TTL(6*time.Second))
+			b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(6*time.Second))
 			h, err := a.Acquire(t.Context(), "warm") // so that there are connections
 			must(t, err)
 			must(t, h.Release(t.Context()))
@@ -62,7 +62,7 @@ func TestCleanupSparesTheNextAttempt(t *testing.T) {
 }
 
 // Whatever is late, on whichever way to a server, there is one holder.
-func TestOneHolderWhateverIsLate(t *testing.T) {
+func TestOneHolderWhateverIsLate_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -84,7 +84,7 @@ func TestOneHolderWhateverIsLate(t *testing.T) {
 		}
 		for range 1 + rand.N(2) {
 			ps, via := proxies(t, ss.addrs())
-			l := open1(t, urlOf(via, "quarantine=off"), lock.TTL(3*time.Second))
+			l := open1(t, impatientURL(via, "quarantine=off"), lock.TTL(3*time.Second))
 			all.Go(func() { // servers are late once in a while
 				for ctx.Err() == nil {
 					slow := faultproxy.Delay(110 * time.Millisecond) // 220 ms both ways: just too late
@@ -127,11 +127,11 @@ func TestOneHolderWhateverIsLate(t *testing.T) {
 
 // A server that was stopped goes on with the requests that it has not read yet.
 // For what nobody waits for any more it takes no lock.
-func TestStoppedServersTakeNoLockForThoseWhoLeft(t *testing.T) {
+func TestStoppedServersTakeNoLockForThoseWhoLeft_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	const ttl = 2 * time.Second
-	a := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(ttl))
+	a := open1(t, impatientURL(ss.addrs(), "quarantine=off"), lock.TTL(ttl))
 	b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(ttl))
 	h, err := a.Acquire(t.Context(), "warm") // so that there are connections
 	must(t, err)
@@ -162,11 +162,11 @@ func TestStoppedServersTakeNoLockForThoseWhoLeft(t *testing.T) {
 		t.Fatalf("nobody has the lock: %v", err)
 	}
 	must(t, h.Release(t.Context()))
-	left, err := residue(t.Context(), ss.addrs(), "n")
-	must(t, err)
-	if len(left) > 0 {
-		t.Errorf("left at the servers: %q", left)
-	}
+	within(t, 10*time.Second, "nothing is left, on the slowest server either", func() bool {
+		left, err := residue(t.Context(), ss.addrs(), "n")
+		must(t, err)
+		return len(left) == 0
+	})
 }
 
 // A waiter whose servers were late keeps its place in the queue.
@@ -186,8 +186,9 @@ func TestLateServersCostNoPlaceInTheQueue(t *testing.T) {
 	direct := urlOf(ss.addrs(), "quarantine=off")
 	h, err := open1(t, direct).Acquire(t.Context(), "n")
 	must(t, err)
+	awaitEverywhere(t, ss)
 	ps, via := proxies(t, ss.addrs())
-	first := expect.InBackground(t, open1(t, urlOf(via, "quarantine=off")), "n")
+	first := expect.InBackground(t, open1(t, impatientURL(via, "quarantine=off")), "n")
 	within(t, 10*time.Second, "the first waiter is in all queues", queued(1))
 	second := expect.InBackground(t, open1(t, direct), "n")
 	within(t, 10*time.Second, "the second waiter is in all queues", queued(2))

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -23,12 +25,12 @@ type node struct {
 	prefix   string
 	mark     string // the key
 	channels string
-	client   *goredis.Client
+	client   *client
 	sub      *redisserver.Subscription
 	guard    *guard
 	sweeper  *sweeper
-	evicts   bool // a server that may evict locks is accepted
-	mute     bool // the user may not publish there, so waiters ask by themselves
+	evicts   bool        // a server that may evict locks is accepted
+	mute     atomic.Bool // the user may not publish there, so waiters ask by themselves
 }
 
 // sample is a reading of a server's wall clock.
@@ -37,8 +39,7 @@ type sample struct {
 	clock     time.Duration  // the server's time since 1970
 }
 
-// newNode makes our own client for the server of theirs, with the same options. But it
-// sends each request once and obeys deadlines, and meet checks the server on each new
+// newNode returns the node for the server of theirs. meet checks the server on each new
 // connection. That finds every restart, since no connection outlives one.
 func (s *store) newNode(i int, theirs *goredis.Client) *node {
 	o := s.o
@@ -47,17 +48,8 @@ func (s *store) newNode(i int, theirs *goredis.Client) *node {
 		guard: newGuard(o.MaxTTL, o.Quarantine == On),
 	}
 	n.sweeper = newSweeper(n)
-	n.sub = redisserver.NewSubscription(theirs, n.channels, true, nil)
-	ours := redisserver.Lean(theirs.Options())
-	ours.OnConnect = func(ctx context.Context, c *goredis.Conn) error {
-		if before := theirs.Options().OnConnect; before != nil {
-			if err := before(ctx, c); err != nil {
-				return err
-			}
-		}
-		return n.meet(ctx, c)
-	}
-	n.client = goredis.NewClient(&ours)
+	n.client = newClient(theirs, o.NodeTimeout, func(ctx context.Context, c *goredis.Conn) error { return n.meet(ctx, c, s.readOnly) })
+	n.sub = redisserver.NewSubscription(n.client, n.channels, true, nil)
 	return n
 }
 
@@ -74,17 +66,17 @@ func (n *node) open(ctx context.Context) error {
 		return redisserver.Explain(err)
 	}
 	mute, err := redisserver.CheckRights(ctx, n.client, n.prefix, n.channels, false)
-	n.mute = mute
+	n.mute.Store(mute)
 	return err
 }
 
 // meet checks the server on a new connection. If the server was restarted, it gets a new
-// mark.
-func (n *node) meet(ctx context.Context, c *goredis.Conn) error {
+// mark, unless readOnly is set.
+func (n *node) meet(ctx context.Context, c goredis.Cmdable, readOnly bool) error {
 	sent := driver.Now()
 	look := c.Pipeline()
 	said, at, clock := look.Info(ctx), look.Get(ctx, n.mark), look.Time(ctx)
-	if _, err := look.Exec(ctx); err != nil && said.Err() != nil {
+	if _, err := look.Exec(ctx); err != nil && said.Val() == "" {
 		return err
 	}
 	got, info := driver.Now(), said.Val()
@@ -104,12 +96,22 @@ func (n *node) meet(ctx context.Context, c *goredis.Conn) error {
 		if set, err := c.ConfigGet(ctx, "*append*").Result(); err == nil && former == "" && set["appendonly"] == "yes" && set["appendfsync"] == "always" && set["no-appendfsync-on-rewrite"] != "yes" {
 			durable = "1"
 		}
-		if mark, err = c.Eval(ctx, remark, []string{n.mark}, run, durable, n.s.clocks.now()/1000).Text(); err != nil {
+		if readOnly {
+			mark = expectedMark(mark, run, durable == "1", clock.Val())
+		} else if mark, err = c.Eval(ctx, remark, []string{n.mark}, run, durable, n.s.clocks.now()/1000).Text(); err != nil {
 			return err
 		}
 	}
 	n.guard.met(mark, sample{sent, got, time.Duration(clock.Val().UnixMicro()) * time.Microsecond})
 	return nil
+}
+
+// expectedMark returns the mark that remark would write.
+func expectedMark(old, run string, durable bool, now time.Time) string {
+	if durable && strings.HasSuffix(old, " durable") {
+		return run + " " + since(old)
+	}
+	return run + " " + strconv.FormatInt(now.UnixMilli(), 10)
 }
 
 // fit returns an error if the server must not vote, according to its answer to INFO.
@@ -138,10 +140,22 @@ type errand struct {
 // terms say when a server may give locks: only if it has the mark, or any if that is "",
 // and only until latest, in ms of its clock.
 type terms struct {
-	mark   string
-	latest int64
-	sent   driver.Instant
+	mark    string
+	latest  int64
+	sent    driver.Instant // zero if the request was not written
+	written func()         // sets latest and sent
 }
+
+// MarshalBinary returns latest. go-redis calls it as it writes the request, so the time to
+// connect does not count.
+func (t *terms) MarshalBinary() ([]byte, error) {
+	if t != never {
+		t.written()
+	}
+	return strconv.AppendInt(nil, t.latest, 10), nil
+}
+
+func (t *terms) String() string { return "<deadline>" } // for a hook that logs
 
 // never allows no locks to be taken. It is for all other errands.
 var never = new(terms)
@@ -153,12 +167,12 @@ func (n *node) ask(ctx context.Context, t *terms, errands []errand) (answers []a
 	for _, e := range errands {
 		args = append(args, e.lock)
 	}
-	args = append(args, &t.mark, &t.latest, &n.channels, &n.sub.Name)
+	args = append(args, &t.mark, t, &n.channels, &n.sub.Name)
 	for _, e := range errands {
 		args = append(args, e.what, e.entry, e.n)
 	}
 	r := exchange.Run(1+len(errands), args...)
-	redisserver.Send(ctx, n.client, &r)
+	n.client.send(ctx, &r, len(errands) > 0 && errands[0].what == renew)
 	if r.Err() != nil {
 		return nil, 0, redisserver.OutOfTime(ctx, r.Err())
 	}
@@ -174,12 +188,33 @@ func (n *node) ask(ctx context.Context, t *terms, errands []errand) (answers []a
 	return answers[1:], clock, nil
 }
 
-// take asks the server for locks. The server does not carry out a request that it reads
-// after ctx's deadline, which is latest in ms of its clock. If a majority has confirmed
-// the lock (holding), a server without a vote may give it too: no lock that it has
-// forgotten can be another's.
-func (n *node) take(ctx context.Context, errands []errand, holding bool) (answers []any, latest int64, err error) {
-	deadline, _ := ctx.Deadline()
+// askOnce sends a request for locks. It waits for a connection until wanted ends, and from then
+// on for NodeTimeout. The server does not carry out the request after that.
+func (n *node) askOnce(wanted context.Context, t *terms, errands []errand) ([]any, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	timeout, stop := n.s.o.NodeTimeout, context.AfterFunc(wanted, cancel)
+	t.written = func() {
+		stop()
+		stop = time.AfterFunc(timeout, cancel).Stop
+		t.sent = driver.Now()
+		t.latest = n.guard.after(t.sent, timeout+clockSlack)
+	}
+	answers, _, err := n.ask(ctx, t, errands)
+	stop()
+	switch {
+	case err != nil && t.sent.IsZero():
+		err = &idle{err}
+	case err != nil && ctx.Err() != nil:
+		err = fmt.Errorf("no answer within the node_timeout of %v", timeout)
+	}
+	return answers, err
+}
+
+// take asks the server for locks, and returns the terms of its last request. If a majority
+// has confirmed the locks (holding), a server without a vote may give them too: no lock that
+// it has forgotten can be another's.
+func (n *node) take(wanted context.Context, errands []errand, holding bool) (answers []any, t *terms, err error) {
 	for range 3 {
 		mark, why := n.guard.vote()
 		switch {
@@ -188,33 +223,31 @@ func (n *node) take(ctx context.Context, errands []errand, holding bool) (answer
 		case why != nil || mark == "":
 			mark = "none" // the server's answer tells its mark
 		}
-		now := driver.Now()
-		latest = n.guard.after(now, time.Until(deadline)+clockSlack)
-		answers, _, err = n.ask(ctx, &terms{mark, latest, now}, errands)
+		t = &terms{mark: mark}
+		answers, err = n.askOnce(wanted, t, errands)
 		if notWritten(err) { // the connection had broken in the pool
 			continue
 		} else if err != nil {
-			return nil, latest, err
+			return nil, t, err
 		}
 		said, _ := answers[0].(string)
 		has, marked := strings.CutPrefix(said, otherMark)
 		switch {
 		case marked && n.guard.has(has): // another call has met the server, or it has no vote
 			if _, why = n.guard.vote(); why != nil {
-				return nil, latest, &idle{why}
+				return nil, t, &idle{why}
 			}
 		case marked:
-			c := n.client.Conn()
-			err := n.meet(ctx, c)
-			c.Close() //nolint:errcheck // it goes back to the pool
-			if err != nil {
-				return nil, latest, &idle{err}
+			ctx, cancel := context.WithTimeout(n.s.life, n.s.roundTimeout())
+			err := n.meet(ctx, n.client, false)
+			if cancel(); err != nil {
+				return nil, t, &idle{err}
 			}
 		case said != cameLate: // if it came late, try again: we have read its clock now
-			return answers, latest, nil
+			return answers, t, nil
 		}
 	}
-	return nil, latest, &idle{fmt.Errorf("%w: its connections, its clock or its mark change all the time", driver.ErrUnavailable)}
+	return nil, t, &idle{fmt.Errorf("%w: its connections, its clock or its mark change all the time", driver.ErrUnavailable)}
 }
 
 func notWritten(err error) bool {

@@ -18,6 +18,7 @@ func TestStoppedWaitersDoNotHoldUpOthers(t *testing.T) {
 	holder, live := open1(t, url), open1(t, url)
 	h, err := holder.Acquire(t.Context(), "n", lock.TTL(time.Minute))
 	must(t, err)
+	awaitEverywhere(t, ss)
 	for _, id := range []string{"ONE", "TWO", "THREE"} {
 		s := openStore(t, url)
 		c := expect.NewClaim(s, "n")
@@ -56,7 +57,7 @@ func TestReplicasTellNoWaiter(t *testing.T) {
 	waits := expect.InBackground(t, l, "n")
 	within(t, 10*time.Second, "somebody waits", func() bool { return c.Exists(ctx, "interlock:{n}:queue").Val() == 1 })
 	must(t, holds.Release(ctx))
-	h := <-waits
+	h := expect.Next(t, "the waiter", waits)
 	must(t, h.Release(ctx))
 	must(t, c.Publish(ctx, "end", "").Err())
 	for m, err := there.ReceiveMessage(ctx); m == nil || m.Channel != "end"; m, err = there.ReceiveMessage(ctx) {

@@ -24,9 +24,9 @@
 //
 // # How it waits
 //
-// A waiter has a place in a queue on each server. On a release, each server gives the lock
-// to the first waiter for half a second, and tells it. Each waiter also asks by itself once
-// a second.
+// A waiter has a place in a queue on each server. On a release, each server reserves the lock
+// for the first waiter for half a second, and wakes it. The waiter then asks for the lock as
+// any caller does. Each waiter also asks by itself once a second.
 //
 // # What breaks it
 //
@@ -40,7 +40,7 @@
 //	redlock://user:password@h1:6379,h2:6379,h3:6379/0
 //	redlocks://…                                        the same over TLS
 //
-//	node_timeout=50ms      how long a server may take to answer: longer than its slowest round trip
+//	node_timeout=1s        how long a server may take to answer: see Options.NodeTimeout
 //	max_ttl=1m             the longest time to live; all Lockers must have the same
 //	quarantine=on|off      off: new and restarted servers vote at once
 //	prefix=interlock:      see package redis
@@ -52,19 +52,20 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/checkup"
 	"github.com/interlock-go/lock/internal/redisserver"
 )
 
@@ -73,8 +74,9 @@ type Options struct {
 	// Prefix is the start of each key and channel; "interlock:" if empty.
 	Prefix string
 
-	// NodeTimeout is how long a server may take to answer; 50 ms if 0. It should be a few
-	// times the slowest round trip, but much shorter than the time to live.
+	// NodeTimeout is how long a server may take to answer a request for a lock. The time to
+	// connect does not count. If it is 0, a request waits 1 s for a majority, and then at most
+	// 50 ms for the other servers.
 	NodeTimeout time.Duration
 
 	// MaxTTL is the longest time to live that is accepted, and how long a server has no
@@ -103,9 +105,11 @@ const (
 )
 
 const (
-	defaultNodeTimeout = 50 * time.Millisecond
-	defaultMaxTTL      = time.Minute
-	minTTL             = 100 * time.Millisecond
+	defaultNodeTimeout  = time.Second
+	defaultMinorityWait = 50 * time.Millisecond
+	openTimeout         = 20 * time.Second // leaves room for nameservers that do not answer
+	defaultMaxTTL       = time.Minute
+	minTTL              = 100 * time.Millisecond
 )
 
 func (o *Options) check() error {
@@ -130,7 +134,7 @@ func (o *Options) check() error {
 }
 
 // New returns a Locker that uses your clients, one for each server. Close them after the
-// Locker. It makes connections of its own with their options.
+// Locker. It makes connections of its own with their options, and the hooks that they have now.
 //
 // New returns [lock.ErrInvalid] for no servers, for one server under two addresses and
 // for bad Options, and [lock.ErrUnsupported] for a server that must not vote. It logs a
@@ -138,9 +142,9 @@ func (o *Options) check() error {
 // If none answers, New returns [lock.ErrUnavailable]. An even number of servers is
 // accepted, but is no better than one less.
 func New(ctx context.Context, clients []*goredis.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	s, err := newStore(ctx, clients, o)
+	s, err := NewBackend(ctx, clients, o)
 	if err != nil {
-		return nil, fmt.Errorf("redlock: %w", err)
+		return nil, err
 	}
 	l, err := lock.New(s, opts...)
 	if err != nil {
@@ -149,10 +153,20 @@ func New(ctx context.Context, clients []*goredis.Client, o Options, opts ...lock
 	return l, nil
 }
 
+// NewBackend is like [New], but returns the store, for [lock.New].
+func NewBackend(ctx context.Context, clients []*goredis.Client, o Options) (driver.Store, error) {
+	s, err := newStore(ctx, clients, o)
+	if err != nil {
+		return nil, fmt.Errorf("redlock: %w", err)
+	}
+	return s, nil
+}
+
 func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: a nil context", driver.ErrInvalid)
 	}
+	minorityWait := cmp.Or(o.NodeTimeout, defaultMinorityWait)
 	if err := o.check(); err != nil {
 		return nil, err
 	}
@@ -174,9 +188,9 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	if len(clients)%2 == 0 {
 		log.Warn("lock: Redlock on an even number of servers is no safer than on one less, and more often without a majority", "servers", len(clients))
 	}
-	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL)}
+	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: checkup.IsReadOnly(ctx)}
 	s.life, s.stop = context.WithCancel(context.Background())
-	s.crew, s.quick = newCrew(s.life), &bound{life: s.life, after: o.NodeTimeout}
+	s.crew, s.quick = newCrew(s.life), &bound{life: s.life, after: max(minorityWait, o.NodeTimeout/4)}
 	for i, c := range clients {
 		s.nodes, s.all = append(s.nodes, s.newNode(i, c)), append(s.all, i)
 	}
@@ -190,14 +204,9 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 // meet checks all servers when the Locker is opened. It refuses those that must not vote,
 // and logs why the first Acquire may have to wait.
 func (s *store) meet(ctx context.Context, log *slog.Logger) error {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	errs := make([]error, len(s.nodes))
-	var all sync.WaitGroup
-	for i, n := range s.nodes {
-		all.Go(func() { errs[i] = n.open(ctx) })
-	}
-	all.Wait()
+	errs := s.askAll(ctx, func(ctx context.Context, n *node) error { return n.open(ctx) })
 	var away []error
 	var waits []time.Duration
 	runs, samples := make(map[string]string), make([]sample, len(s.nodes))
@@ -218,7 +227,7 @@ func (s *store) meet(ctx context.Context, log *slog.Logger) error {
 		waits = append(waits, wait)
 	}
 	if len(away) == len(s.nodes) {
-		return fmt.Errorf("%w: none of %d servers answers: %w", driver.ErrUnavailable, len(away), errors.Join(away...))
+		return fmt.Errorf("%w: none of %d servers answers: %w", driver.ErrUnavailable, len(away), errors.Join(append(away, ctx.Err())...))
 	}
 	for _, err := range away {
 		what := "lock: a Redlock server does not answer"
@@ -229,7 +238,7 @@ func (s *store) meet(ctx context.Context, log *slog.Logger) error {
 		log.Warn(what, "err", err)
 	}
 	slices.Sort(waits)
-	if len(waits) >= s.quorum && waits[s.quorum-1] > 0 {
+	if !s.readOnly && len(waits) >= s.quorum && waits[s.quorum-1] > 0 {
 		log.Warn("lock: Redlock gives no lock yet: too many servers were started or emptied less than the longest TTL ago, and may have forgotten locks. If this is the first start of all, say quarantine=off (Options.Quarantine)",
 			"for", waits[s.quorum-1].Round(time.Second), "servers", len(s.nodes))
 	}

@@ -20,6 +20,8 @@ type renewal struct {
 
 	mu   sync.Mutex
 	over bool
+	// Once it is over: the locks that a majority has renewed, and those in doubt.
+	confirmed, unconfirmed []refill
 }
 
 type renewed struct {
@@ -40,6 +42,7 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 		ttl, what := c.TTL, renew
 		if c.Op == driver.Free {
 			ttl, what = c.Keep, keep
+			s.holdOf(c).release()
 		}
 		r.asked[k] = renewed{h: s.holdOf(c), what: what, ms: ttl.Milliseconds()}
 		shortest = min(shortest, c.TTL)
@@ -49,6 +52,7 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 	context.AfterFunc(bound, cancel)
 	s.poll(ctx, bound, func(i int) { r.ask(bound, i) }, r.decided)
 	r.close(claims)
+	r.refill()
 }
 
 // ask asks server i to renew the locks that it has.
@@ -81,6 +85,17 @@ func (r *renewal) ask(ctx context.Context, i int) {
 		}
 		r.count(k, i, answer, err)
 	}
+	if slices.Contains(answers, any(int64(0))) {
+		r.refill() // a restarted server usually answers after the majority
+	}
+}
+
+// refill does nothing before the renewal is over.
+func (r *renewal) refill() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.s.refill(r.confirmed, true)
+	r.s.refill(r.unconfirmed, false)
 }
 
 func (r *renewal) count(k, i int, answer any, err error) {
@@ -110,8 +125,8 @@ func (r *renewal) decided() bool {
 
 func (r *renewal) close(claims []*driver.Claim) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.over = true
-	r.mu.Unlock()
 	n, q := len(r.s.nodes), r.s.quorum
 	for k, c := range claims {
 		a := &r.asked[k]
@@ -119,7 +134,7 @@ func (r *renewal) close(claims []*driver.Claim) {
 		case yes >= q:
 			c.Answer = driver.Answer{State: driver.Granted}
 			if c.Op == driver.Renew {
-				a.h.refill(c.TTL, true)
+				r.confirmed = append(r.confirmed, refill{a.h, c.TTL})
 			}
 		case n-a.no < q:
 			if c.Answer = (driver.Answer{State: driver.Gone, Err: driver.ErrTaken}); a.broken {
@@ -128,7 +143,7 @@ func (r *renewal) close(claims []*driver.Claim) {
 		default:
 			c.Answer = driver.Answer{Err: answers(fmt.Sprintf("%d of %d servers renewed the lock, and %d are needed", yes, n, q), a.failed)}
 			if c.Op == driver.Renew {
-				a.h.refill(c.TTL, false)
+				r.unconfirmed = append(r.unconfirmed, refill{a.h, c.TTL})
 			}
 		}
 	}
@@ -149,35 +164,5 @@ func (h *hold) lost(i int, entry string) {
 	defer h.mu.Unlock()
 	if s := &h.seats[i]; h.entry(s.number, "") == entry {
 		s.number = 0
-	}
-}
-
-// refill asks the servers that do not have the lock for it. They count from the next
-// renewal on, if they still have it then. holding says that a majority has just confirmed
-// the lock: without that, only servers with a vote may give it.
-func (h *hold) refill(ttl time.Duration, holding bool) {
-	var to []int
-	h.mu.Lock()
-	for i := range h.seats {
-		if s := &h.seats[i]; !h.over && s.number == 0 && s.out == 0 {
-			to = append(to, i)
-		}
-	}
-	h.mu.Unlock()
-	if to == nil {
-		return
-	}
-	number, ms := h.begin(driver.Now(), ttl, to), ttl.Milliseconds()
-	entry := h.entry(number, h.owner)
-	bound := h.s.quick.next()
-	for _, i := range to {
-		h.s.crew.run(func() {
-			answers, latest, err := h.s.nodes[i].take(bound, []errand{{take, &h.lock, &entry, &ms}}, holding)
-			answer := any(nil)
-			if err == nil {
-				answer = answers[0]
-			}
-			h.note(i, number, false, answer, latest, err)
-		})
 	}
 }

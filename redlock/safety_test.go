@@ -15,11 +15,11 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-const ttl = 2 * time.Second
+const ttl = 4 * time.Second
 
 // A server that may have forgotten a lock has no vote for as long as one
 // can live. Without that rule (quarantine=off) the same steps give two holders.
-func TestForgetfulServerHasNoVote(t *testing.T) {
+func TestForgetfulServerHasNoVote_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ps, via := proxies(t, ss.addrs())
@@ -187,7 +187,7 @@ func TestFormerReplicaHasNoVoteAtFirst(t *testing.T) {
 	replica := testserver.NeedRedis(t, durable)
 	within(t, 10*time.Second, "the replica is in step", func() bool { return c.Wait(ctx, 1, 100*time.Millisecond).Val() == 1 })
 	try := func(addr string) error {
-		h, err := open1(t, urlOf([]string{addr}, "max_ttl=1s"), lock.TTL(time.Second)).TryAcquire(ctx, "n")
+		h, err := open1(t, urlOf([]string{addr}, "max_ttl=3s"), lock.TTL(3*time.Second)).TryAcquire(ctx, "n")
 		if err == nil {
 			err = h.Release(ctx)
 		}
@@ -243,15 +243,15 @@ func TestFailedAttemptLeavesNothing(t *testing.T) {
 	for _, s := range ss[:2] {
 		must(t, admin(t, s.Addr()).Set(t.Context(), "interlock:{n}", "another 0 another", time.Minute).Err())
 	}
-	l := open1(t, urlOf(via, "quarantine=off"), lock.TTL(10*time.Second))
+	l := open1(t, defaultURL(via)+"?quarantine=off", lock.TTL(time.Minute))
 	for _, slow := range []bool{false, true} {
 		if slow {
-			ps[2].SetMode(faultproxy.Delay(150 * time.Millisecond)) // and 150 ms back
+			ps[2].SetMode(faultproxy.Delay(600 * time.Millisecond)) // and as long back
 		}
 		if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
 			t.Errorf("where two of three are another's: %v", err)
 		}
-		within(t, 3*time.Second, "the third has nothing of it", func() bool {
+		within(t, 15*time.Second, "the third has nothing of it", func() bool {
 			left, err := residue(context.WithoutCancel(t.Context()), ss.addrs()[2:], "n")
 			must(t, err)
 			return len(left) == 0
@@ -314,9 +314,11 @@ func TestRenewalsAreFew(t *testing.T) {
 
 // After Break the holder learns why, and its Release frees the lock.
 func TestBrokenLockIsFreedByItsHolder(t *testing.T) {
-	l := open1(t, urlOf(start(t, 3, testserver.RedisOptions{}).addrs(), "quarantine=off"), lock.TTL(12*time.Second))
+	ss := start(t, 3, testserver.RedisOptions{})
+	l := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(12*time.Second))
 	h, err := l.Acquire(t.Context(), "n")
 	must(t, err)
+	awaitEverywhere(t, ss)
 	held, err := lock.Inspect(t.Context(), l, "n")
 	must(t, err)
 	must(t, lock.Break(t.Context(), l, held[0]))

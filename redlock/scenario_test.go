@@ -165,7 +165,7 @@ func TestScenarioSplitVotes(t *testing.T) {
 }
 
 func TestScenarioRestart(t *testing.T) {
-	// The steps are those of TestForgetfulServerHasNoVote.
+	// The steps are those of TestForgetfulServerHasNoVote_Long.
 	scenario(t, "A server restarts without its data", "No second holder: the server has no vote for MaxTTL. If a majority restarts so, there are no new locks for that time")
 }
 
@@ -182,7 +182,7 @@ func TestClosedWhileTheyRested(t *testing.T) {
 			*all = append(*all, c)
 		}
 	}
-	l, err := New(t.Context(), clients, Options{NodeTimeout: 500 * time.Millisecond, Quarantine: Off})
+	l, err := New(t.Context(), clients, Options{NodeTimeout: 2 * time.Second, Quarantine: Off})
 	must(t, err)
 	defer l.Close()
 	h, err := l.Acquire(t.Context(), "n")

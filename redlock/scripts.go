@@ -10,13 +10,16 @@ import (
 //
 //	prefix{name}                the lock: "<id> <came>-<number> <owner>"
 //	prefix{name}:queue          the waiters' ids, by came
-//	prefix{name}:queue:waiters  id → "<deadline> <came>-<number> <others> <channel> <owner>"
+//	prefix{name}:queue:waiters  id → "<deadline> <offer TTL> 0 <channel> <owner>"
 //
 // came is when the acquisition first asked for the lock, in µs by the majority's clock:
 // the first to come has precedence, on all servers alike. number is that of the request
-// that took the lock, or the place. Each request has another and is carried out once. So
-// a lock with the number n has been there ever since request n. others is how many may
-// have the lock beside the waiter: 0.
+// that took the lock, or 0 in an offer to a waiter. Each request has another and is carried
+// out once. So a lock with the number n has been there ever since request n. A plus sign
+// before came marks a released lock that only MinHold keeps.
+//
+// Both earlier formats can read a waiter's entry; format 1 takes the 0 for the channel. Their
+// offers have no number. See docs/format.md.
 
 // What a server can be asked for a claim. After the semicolon stand the two arguments; an
 // entry is the value of the lock's key.
@@ -33,7 +36,7 @@ var (
 // server has another mark, or a later request of the same acquisition came first.
 // Otherwise the answer is 1, or says who has the lock: "<ms left> <waiters before> <the
 // lock's value>". The answer to all others is 1 if the claim had the lock,
-// or 0; to renew and keep also -1, if the lock was taken away.
+// or 0; to renew also -1, if the lock was taken away or released.
 const (
 	cameLate  = "late"
 	otherMark = "mark " // the mark follows
@@ -65,8 +68,9 @@ local function get(lock)
 end
 
 local function others()
-  local function parts(entry) -- id, came, number, owner
-    return string.match(entry or '', '^(%%S+) (%%d+)%%-(%%d+) ?(.*)$')
+  local function parts(value) -- id, number, whether it was released
+    local id, released, rest = string.match(value or '', '^(%%S+) (%%+?)(%%S+)')
+    return id, tonumber(string.match(rest or '', '%%-(%%d+)$') or 0), released == '+'
   end
 
   local function leave(lock, id)
@@ -76,24 +80,26 @@ local function others()
   end
 
   local function take(lock, entry, ttl, queues)
-    local id, came, number, owner = parts(entry)
+    local id, came, number, owner = string.match(entry, '^(%%S+) (%%d+)%%-(%%d+) (.*)$')
     local held, foreign = get(lock)
     if foreign then
       return foreign
     end
-    local holder, _, last = parts(held)
+    local holder, last, released = parts(held)
     if held and holder ~= id then
       local rank = 0
       if queues then
         local queue, waiters = lock .. ':queue', lock .. ':queue:waiters'
         redis.call('ZADD', queue, came, id)
-        redis.call('HSET', waiters, id, string.format('%%.0f', ms + %[1]d) .. ' ' .. came .. '-' .. number .. ' 0 ' .. ARGV[4] .. ' ' .. owner)
-        redis.call('PEXPIRE', queue, %[1]d)
-        redis.call('PEXPIRE', waiters, %[1]d)
+        redis.call('HSET', waiters, id, string.format('%%.0f', ms + %[1]d) .. ' %[2]d 0 ' .. ARGV[4] .. ' ' .. owner)
+        if redis.call('PTTL', queue) < %[1]d then -- format 1 waiters ask less often
+          redis.call('PEXPIRE', queue, %[1]d)
+          redis.call('PEXPIRE', waiters, %[1]d)
+        end
         rank = redis.call('ZRANK', queue, id)
       end
       return redis.call('PTTL', lock) .. ' ' .. rank .. ' ' .. held
-    elseif held and tonumber(last) > tonumber(number) then
+    elseif released or last > tonumber(number) then
       return 'overtaken'
     end
     redis.call('SET', lock, entry, 'PX', math.max(ttl, redis.call('PTTL', lock)))
@@ -102,35 +108,57 @@ local function others()
   end
 
 %[3]s
-  -- pass gives the lock to the first waiter that has asked lately and hears the message, for
-  -- long enough to renew it. If there is none, it frees the lock. The message says which request
-  -- of the waiter it answers, and when.
+  local function head(lock) -- the first waiter, or nil
+    local first = redis.call('ZRANGE', lock .. ':queue', 0, 0, 'WITHSCORES')
+    if not first[1] then
+      return nil
+    end
+    local w, entry = {id = first[1], came = tonumber(first[2])}, redis.call('HGET', lock .. ':queue:waiters', first[1]) or ''
+    w.deadline, w.channel, w.owner = string.match(entry, '^(%%d+) %%S+ 0 (%%S+) (.*)$')
+    if not w.deadline then
+      w.deadline, w.channel, w.owner = string.match(entry, '^(%%d+) %%d+ (%%S+) (.*)$')
+      w.format1 = w.deadline ~= nil
+    end
+    return w
+  end
+
+  -- A format 1 waiter does not poll: it must be told if the lock may end sooner than it knows.
+  local function remind(lock, delay)
+    local w = head(lock)
+    if w and w.format1 then
+      tell(ARGV[3] .. w.channel, string.format('%%.0f ', delay) .. w.id)
+    end
+  end
+
+  -- pass offers the lock to the first waiter that has asked lately and hears the message. If
+  -- there is none, it frees the lock.
   local function pass(lock)
-    local queue, waiters = lock .. ':queue', lock .. ':queue:waiters'
-    local first = redis.call('ZRANGE', queue, 0, 0)[1]
-    while first do
-      local deadline, number, channel, owner = string.match(redis.call('HGET', waiters, first) or '', '^(%%d+) (%%S+) %%d+ (%%S+) (.*)$')
-      leave(lock, first)
-      if deadline and tonumber(deadline) >= ms then
-        local heard = tell(ARGV[3] .. channel, first .. ' ' .. number .. ' ' .. string.format('%%.0f', ms))
+    local w = head(lock)
+    while w do
+      leave(lock, w.id)
+      if w.format1 or w.deadline and tonumber(w.deadline) >= ms then
+        local heard = tell(ARGV[3] .. w.channel, w.format1 and '0 ' .. w.id or w.id .. ' 0')
         if type(heard) ~= 'number' then
           break -- the user may not publish
         elseif heard > 0 then
-          redis.call('SET', lock, first .. ' ' .. number .. ' ' .. owner, 'PX', %[2]d)
+          redis.call('SET', lock, w.id .. string.format(' %%.0f-0 ', w.came) .. w.owner, 'PX', %[2]d)
+          remind(lock, %[2]d)
           return
         end
       end
-      first = redis.call('ZRANGE', queue, 0, 0)[1]
+      w = head(lock)
     end
     redis.call('DEL', lock)
   end
 
   local function free(lock, id, number, over)
-    local holder, _, last = parts(get(lock))
+    local holder, last = parts(get(lock))
     if over then
       leave(lock, id)
+    elseif last == 0 then
+      return 0 -- no request took an offer
     end
-    if string.sub(holder or '', 1, #id) ~= id or tonumber(last) > number then -- it may be marked as taken away
+    if string.sub(holder or '', 1, #id) ~= id or last > number then -- it may be marked as taken away
       return 0
     end
     pass(lock)
@@ -138,13 +166,19 @@ local function others()
   end
 
   local function renew(lock, entry, ttl, least)
-    local held, broken = string.gsub(get(lock) or '', '^(%%w+)!', '%%1')
-    if string.sub(held, 1, #entry) ~= entry then
+    local id, broken, released, rest = string.match(get(lock) or '', '^([^ !]+)(!?) (%%+?)(.*)$')
+    if not id or string.sub(id .. ' ' .. rest, 1, #entry) ~= entry then
       return 0
-    elseif broken > 0 then
-      return least and -1 or pass(lock) or 1 -- after Break others may have it
+    elseif least and broken .. released ~= '' then
+      return -1
+    elseif least then
+      redis.call('PEXPIRE', lock, math.max(ttl, redis.call('PTTL', lock)))
+    elseif broken ~= '' then
+      pass(lock) -- Break ends MinHold
+    else
+      redis.call('SET', lock, id .. ' +' .. rest, 'PX', ttl)
+      remind(lock, ttl)
     end
-    redis.call('PEXPIRE', lock, least and math.max(ttl, redis.call('PTTL', lock)) or ttl)
     return 1
   end
 

@@ -3,6 +3,8 @@ package redlock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,18 +14,22 @@ import (
 
 // store is the [driver.Store] of several servers.
 type store struct {
-	o      Options
-	nodes  []*node
-	quorum int // of all that are configured
-	clocks *clocks
-	owned  func() error
-	all    []int       // the indexes of all nodes
-	waits  atomic.Bool // there has been a waiter, so there are subscriptions
+	o        Options
+	nodes    []*node
+	quorum   int // of all that are configured
+	clocks   *clocks
+	owned    func() error
+	all      []int        // the indexes of all nodes
+	waits    atomic.Bool  // there has been a waiter, so there are subscriptions
+	taking   atomic.Int64 // requests for locks that are under way
+	readOnly bool         // a new connection writes no mark
+
+	minorityWait time.Duration // how long a round waits for the rest once a majority has answered
 
 	life  context.Context
 	stop  context.CancelFunc
 	crew  *crew
-	quick *bound // Contexts that end after NodeTimeout
+	quick *bound // Contexts for a sweeper's first attempt
 }
 
 var _ driver.Waiter = (*store)(nil)
@@ -91,6 +97,40 @@ func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func()
 	return false
 }
 
+// askAll calls ask for all servers at once, and returns the error of each. Once a majority has
+// succeeded, the others get as long again and a second. A call may outlast askAll.
+func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) error) []error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		i   int
+		err error
+	}
+	results, began := make(chan result, len(s.nodes)), time.Now()
+	for i, n := range s.nodes {
+		go func() { results <- result{i, ask(ctx, n)} }()
+	}
+	errs := slices.Repeat([]error{fmt.Errorf("%w: no answer in time", driver.ErrUnavailable)}, len(s.nodes))
+	var enough <-chan time.Time
+	succeeded := 0
+	for range s.nodes {
+		select {
+		case r := <-results:
+			if errs[r.i] = r.err; r.err == nil {
+				succeeded++
+			}
+			if succeeded == s.quorum && enough == nil {
+				enough = time.After(time.Since(began) + max(time.Second, s.o.NodeTimeout))
+			}
+		case <-enough:
+			return errs
+		case <-ctx.Done():
+			return errs
+		}
+	}
+	return errs
+}
+
 // free lets the sweepers free the claims, and returns when nothing of them is left on a
 // majority.
 func (s *store) free(ctx context.Context, claims []*driver.Claim) {
@@ -113,10 +153,16 @@ func (s *store) free(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
+// closeTimeout is how long Close waits for servers that hang.
+const closeTimeout = 500 * time.Millisecond
+
 // Close implements [driver.Store]. It still frees what was given back, as far as the
 // servers answer. The rest ends by its time to live.
 func (s *store) Close() error {
-	defer time.AfterFunc(s.o.NodeTimeout, s.stop).Stop() // do not wait for servers that hang
+	defer time.AfterFunc(closeTimeout, s.stop).Stop()
+	for s.taking.Load() > 0 && s.life.Err() == nil { // a slower server may yet grant what was released
+		time.Sleep(time.Millisecond)
+	}
 	errs := make([]error, len(s.nodes)+1)
 	var all sync.WaitGroup
 	for i, n := range s.nodes {

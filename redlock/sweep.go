@@ -106,7 +106,7 @@ func (w *sweeper) bury() {
 // connections, and each costs a request.
 func (w *sweeper) run() {
 	quick := w.node.s.quick
-	most := max(time.Second, quick.after)
+	most := max(time.Second, w.node.s.o.NodeTimeout)
 	var room [4]*hold
 	for patience := quick.after; ; {
 		batch, closed := w.next(room[:0])
@@ -132,11 +132,13 @@ func (w *sweeper) run() {
 		}
 		if !late {
 			select {
-			case <-time.After(patience / 2):
+			case <-time.After(min(patience, time.Second) / 2):
 			case <-w.more:
 			}
 		}
-		if patience *= 2; patience > most {
+		if patience < most {
+			patience = min(2*patience, most)
+		} else {
 			patience = quick.after
 		}
 	}
@@ -148,7 +150,15 @@ func (w *sweeper) close() {
 	w.closed = true
 	w.mu.Unlock()
 	w.wake()
-	w.done.Wait()
+	done := make(chan struct{})
+	go func() {
+		w.done.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-w.node.s.life.Done(): // a user's hook may never return
+	}
 }
 
 // free asks the server to free what is left of holds, and returns those for which it must

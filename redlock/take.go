@@ -19,14 +19,12 @@ import (
 
 // take asks all servers for locks. If several callers ask at the same moment, one of them
 // should get the lock. So a caller that does not wait asks again at once if it would have
-// the lock after all later ones have given way.
+// the lock after all later ones have given way. Any caller asks again if a round has timed
+// out while connections were still being made.
 func (s *store) take(ctx context.Context, claims []*driver.Claim) {
 	const tries = 6
 	for n := range tries {
-		r := s.newRound(claims)
-		bound := s.quick.next()
-		early := s.poll(ctx, bound, func(i int) { r.ask(bound, i) }, r.decided)
-		claims = r.close(claims, early)
+		claims = s.newRound(claims).run(ctx, claims)
 		if len(claims) == 0 {
 			return
 		}
@@ -50,6 +48,30 @@ type round struct {
 	over    bool     // the result is settled, and later answers do not count
 	judged  bool
 	clocks  judgement
+	from    driver.Instant // when the first of the answered requests was written
+	pending int            // how many servers have neither answered nor failed
+}
+
+// roundTimeout bounds a round, and with it the wait for a connection.
+func (s *store) roundTimeout() time.Duration {
+	return max(s.o.NodeTimeout+500*time.Millisecond, time.Second)
+}
+
+// run asks all servers. See close for its result.
+func (r *round) run(ctx context.Context, claims []*driver.Claim) []*driver.Claim {
+	s := r.s
+	wanted, cancel := context.WithCancel(s.life)
+	timer := time.AfterFunc(s.roundTimeout(), cancel)
+	s.taking.Add(int64(len(s.nodes)))
+	early := s.poll(ctx, wanted, func(i int) { r.ask(wanted, i) }, func() bool {
+		decided, settled := r.decided()
+		if settled {
+			timer.Reset(s.minorityWait)
+		}
+		return decided
+	})
+	timer.Reset(s.minorityWait) // the other servers should get the request too
+	return r.close(claims, early)
 }
 
 // vote has the servers' answers for one claim.
@@ -78,14 +100,14 @@ type other struct {
 }
 
 func (s *store) newRound(claims []*driver.Claim) *round {
-	r := &round{s: s, sent: driver.Now(), errands: make([]errand, len(claims)), votes: make([]vote, len(claims)), samples: make([]sample, len(s.nodes))}
+	r := &round{s: s, pending: len(s.nodes), sent: driver.Now(), errands: make([]errand, len(claims)), votes: make([]vote, len(claims)), samples: make([]sample, len(s.nodes))}
 	for k, c := range claims {
 		h, v, what := s.holdOf(c), &r.votes[k], take
 		if c.Queue && s.waits.Load() {
 			what = queue
 			h.listen()
 		}
-		number := h.begin(r.sent, c.TTL, s.all)
+		number := h.begin(c.TTL, s.all)
 		*v = vote{h: h, number: number, ms: c.TTL.Milliseconds(), entry: h.entry(number, h.owner), queue: c.Queue}
 		r.errands[k] = errand{what, &h.lock, &v.entry, &v.ms}
 	}
@@ -95,7 +117,8 @@ func (s *store) newRound(claims []*driver.Claim) *round {
 // ask asks one server.
 func (r *round) ask(ctx context.Context, i int) {
 	n := r.s.nodes[i]
-	answers, latest, err := n.take(ctx, r.errands, false)
+	defer r.s.taking.Add(-1)
+	answers, t, err := n.take(ctx, r.errands, false)
 	answer := func(k int) (any, error) {
 		if err != nil {
 			return nil, err
@@ -108,14 +131,19 @@ func (r *round) ask(ctx context.Context, i int) {
 	for k := range r.votes {
 		v := &r.votes[k]
 		said, err := answer(k)
-		v.h.note(i, v.number, r.errands[k].what == queue, said, latest, err)
+		v.h.note(i, v.number, r.errands[k].what == queue, said, t.latest, err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.over {
+	if r.over || t.sent.IsZero() && ctx.Err() != nil {
 		return
 	}
+	r.pending--
 	if err == nil {
+		if r.from.IsZero() {
+			r.from = t.sent
+		}
+		r.from = r.from.Earlier(t.sent)
 		_, r.samples[i], _ = n.guard.seen()
 	}
 	for k := range r.votes {
@@ -173,17 +201,25 @@ func parseHeld(s string) (left time.Duration, rank int, o other) {
 	return left, rank, o
 }
 
-// decided reports whether the missing answers cannot change the result.
-func (r *round) decided() bool {
+// decided reports whether the missing answers cannot change the result. If they can, settled
+// reports whether each open claim has answers from a majority and a rival among them, or has
+// failed on a majority.
+func (r *round) decided() (decided, settled bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.judged = false
 	for k := range r.votes {
-		if v := &r.votes[k]; !v.beaten() && !(bits.OnesCount64(v.yes) >= r.s.quorum && v.won(r.judge())) {
-			return false
+		switch v := &r.votes[k]; {
+		case v.beaten(), bits.OnesCount64(v.yes) >= r.s.quorum && v.won(r.judge()):
+		case len(v.failed) > len(r.s.nodes)-r.s.quorum:
+			settled = true
+		case v.heard() < r.s.quorum || len(v.others) == 0:
+			return false, false
+		default:
+			settled = true
 		}
 	}
-	return true
+	return !settled, settled
 }
 
 // judge compares the clocks of the servers that have answered. r.mu is held.
@@ -241,25 +277,32 @@ func (v *vote) first() bool {
 // once. early says that more answers may come.
 func (r *round) close(claims []*driver.Claim, early bool) (again []*driver.Claim) {
 	r.mu.Lock()
-	r.over = true
+	r.over, r.judged = true, r.judged && early
 	clocks := r.judge()
 	r.mu.Unlock()
 	if !early || clocks.sure {
 		r.s.clocks.settle(clocks)
 	}
+	var partial []refill
+	slow := driver.Now().Sub(r.sent) > refillDelay/4
 	for k, c := range claims {
 		v := &r.votes[k]
 		switch {
 		case v.won(clocks):
-			c.Answer = driver.Answer{State: driver.Granted, From: r.sent}
+			c.Answer = driver.Answer{State: driver.Granted, From: r.from}
 			v.h.granted()
+			if slow || v.number > 1 || len(v.others) > 0 {
+				partial = append(partial, refill{v.h, c.TTL})
+			}
 		case v.heard() < r.s.quorum || len(v.others) == 0:
 			c.Answer = driver.Answer{State: driver.Unknown, Err: v.failure(clocks)}
 			v.h.giveBack()
+			if r.pending > 0 && v.heard()+r.pending >= r.s.quorum {
+				again = append(again, c)
+			}
 		default:
 			first, fresh := v.first(), v.h.met == nil
 			c.Answer = v.held(first)
-			v.h.waits(r.samples)
 			if !v.queue && !v.beaten() && (first || fresh) {
 				if !first { // the other may be gone: the next request will tell
 					v.h.giveBack()
@@ -268,6 +311,9 @@ func (r *round) close(claims []*driver.Claim, early bool) (again []*driver.Claim
 			}
 			v.h.met = v.others
 		}
+	}
+	if partial != nil {
+		r.s.refillAfter(refillDelay, partial)
 	}
 	return again
 }
@@ -299,8 +345,12 @@ func (v *vote) held(first bool) driver.Answer {
 // failure returns why it is not certain who has the lock.
 func (v *vote) failure(j *judgement) error {
 	s, yes := v.h.s, bits.OnesCount64(v.yes)
+	if wait := s.quarantineLeft(); wait > 0 {
+		return fmt.Errorf("%w: too many servers are new, restarted or emptied, and have no vote for %v more (max_ttl): wait, or set quarantine=off if no lock was ever held there",
+			driver.ErrUnavailable, wait.Truncate(time.Second)+time.Second)
+	}
 	if missing := len(s.nodes) - v.heard() - len(v.failed); missing > 0 {
-		v.failed = append(v.failed, fmt.Errorf("%w: %d gave no answer within the node_timeout of %v", driver.ErrUnavailable, missing, s.o.NodeTimeout))
+		v.failed = append(v.failed, fmt.Errorf("%w: %d have not connected or answered yet", driver.ErrUnavailable, missing))
 	}
 	for i, n := range s.nodes {
 		if other := slices.IndexFunc(s.nodes[:i], func(other *node) bool { return other.guard.is(n.guard) }); other >= 0 {

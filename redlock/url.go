@@ -15,9 +15,8 @@ import (
 
 func init() { driver.Register(open, "redlock", "redlocks") }
 
-// dialTimeout bounds the making of a connection. Callers do not wait longer than the
-// NodeTimeout.
-const dialTimeout = time.Second
+// dialTimeout bounds each step in the making of a connection, but the DNS look-up.
+const dialTimeout = 3 * time.Second
 
 // defaultPoolSize is enough for all calls that package lock makes at a time, and for
 // earlier ones that still hang.
@@ -27,7 +26,7 @@ const defaultPoolSize = 8
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	o := Options{
 		Prefix:        u.Str("prefix", ""),
-		NodeTimeout:   u.Duration("node_timeout", defaultNodeTimeout),
+		NodeTimeout:   u.Duration("node_timeout", 0),
 		MaxTTL:        u.Duration("max_ttl", defaultMaxTTL),
 		AllowEviction: u.Choice("eviction", "refuse", "refuse", "allow") == "allow",
 	}
@@ -38,7 +37,8 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if len(u.Hosts) == 0 {
 		u.Mistake("no host (as in: %s://h1,h2,h3)", u.Scheme)
 	}
-	if err := o.check(); err != nil {
+	checked := o // newStore needs to see what was not set
+	if err := checked.check(); err != nil {
 		u.Mistake("%s", strings.TrimPrefix(err.Error(), driver.ErrInvalid.Error()+": "))
 	}
 	if err := u.Check(); err != nil {

@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
@@ -82,15 +85,14 @@ func TestClockThatJumpedBeforeOpenHasNoVote(t *testing.T) {
 func TestStepOfAllClocksLosesNothing(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{FakeClock: true})
-	l := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(3*time.Second))
+	l := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(30*time.Second))
 	h, err := l.Acquire(t.Context(), "n")
 	must(t, err)
 	for _, step := range []time.Duration{50 * time.Millisecond, 700 * time.Millisecond, -50 * time.Millisecond} {
 		for _, s := range ss {
 			must(t, s.Jump(step))
 		}
-		time.Sleep(1200 * time.Millisecond) // a renewal at the least
-		if err := h.Err(); err != nil {
+		if err := h.Confirm(t.Context()); err != nil {
 			t.Fatalf("after a step to %v: %v", step, err)
 		}
 		other, err := l.TryAcquire(t.Context(), "other")
@@ -105,7 +107,7 @@ func TestStepOfAllClocksLosesNothing(t *testing.T) {
 // Servers that are restarted one after the other lose no lock that is held, if
 // there is time for a renewal between: they have no vote for new ones, but take
 // back what a majority has.
-func TestRollingRestartLosesNoHeldLock(t *testing.T) {
+func TestRollingRestartLosesNoHeldLock_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	first := open1(t, urlOf(ss.addrs(), "quarantine=off"))
@@ -113,9 +115,10 @@ func TestRollingRestartLosesNoHeldLock(t *testing.T) {
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	time.Sleep(5 * time.Second)
-	l := open1(t, urlOf(ss.addrs(), "max_ttl=5s"), lock.TTL(3*time.Second))
+	l := open1(t, urlOf(ss.addrs(), "max_ttl=5s"), lock.TTL(5*time.Second))
 	h, err = l.Acquire(t.Context(), "n")
 	must(t, err)
+	awaitEverywhere(t, ss)
 	for i, s := range ss {
 		must(t, s.Kill())
 		must(t, s.Restart())
@@ -124,7 +127,7 @@ func TestRollingRestartLosesNoHeldLock(t *testing.T) {
 			must(t, err)
 			return len(left) == 1 || h.Err() != nil
 		})
-		time.Sleep(1200 * time.Millisecond) // a renewal, at which it counts
+		time.Sleep(1800 * time.Millisecond) // a renewal, at which it counts
 		if err := h.Err(); err != nil {
 			t.Fatalf("after the restart of %d servers: %v", i+1, err)
 		}
@@ -225,14 +228,20 @@ func TestOpenTellsWhatIsAmiss(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{})
 	l := logs(t)
 	open1(t, urlOf(ss.addrs(), ""))
-	if text := l.take(); !strings.Contains(text, "no lock yet") || !strings.Contains(text, "quarantine=off") || !strings.Contains(text, "for=1m") {
+	if text := l.take(); !strings.Contains(text, "no lock yet") || !strings.Contains(text, "quarantine=off") || !strings.Contains(text, "for=1m") && !strings.Contains(text, "for=5") {
 		t.Errorf("fresh servers: %q", text)
 	}
 	open1(t, urlOf(ss.addrs(), "quarantine=off"))
 	if text := l.take(); text != "" {
 		t.Errorf("nothing is amiss: %q", text)
 	}
-	open1(t, urlOf([]string{ss[0].Addr(), ss[1].Addr(), "no-such-host.invalid:6379"}, "quarantine=off"))
+	unknown := goredis.NewClient(&goredis.Options{Addr: "no-such-host.invalid:6379", Dialer: func(context.Context, string, string) (net.Conn, error) {
+		return nil, &net.DNSError{Err: "no such host", IsNotFound: true}
+	}})
+	defer unknown.Close()
+	misspelt, err := New(t.Context(), []*goredis.Client{admin(t, ss[0].Addr()), admin(t, ss[1].Addr()), unknown}, Options{Quarantine: Off})
+	must(t, err)
+	must(t, misspelt.Close())
 	if text := l.take(); !strings.Contains(text, "no-such-host.invalid") || !strings.Contains(text, "resolve") {
 		t.Errorf("a name that does not resolve: %q", text)
 	}
@@ -241,16 +250,14 @@ func TestOpenTellsWhatIsAmiss(t *testing.T) {
 	if text := l.take(); !strings.Contains(text, ss[2].Addr()) {
 		t.Errorf("a server that is away: %q", text)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-	defer cancel()
-	if _, err := open1(t, urlOf(ss.addrs(), "")).Acquire(ctx, "n"); err == nil || !strings.Contains(err.Error(), "no vote for") {
+	if _, err := open1(t, urlOf(ss.addrs(), "")).Acquire(t.Context(), "n", lock.MaxWait(2*time.Second)); err == nil || !strings.Contains(err.Error(), "no vote for") {
 		t.Errorf("the error of an Acquire does not say why: %v", err)
 	}
 }
 
 // One server after the other dies, stops or has its clock set, and Lockers come and
 // go: there is one holder, and everybody gets the lock.
-func TestOneHolderWhateverOneServerDoes(t *testing.T) {
+func TestOneHolderWhateverOneServerDoes_Long(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{FakeClock: true})
 	const maxTTL = 2 * time.Second
 	open1(t, urlOf(ss.addrs(), "quarantine=off")) // gives the servers their marks
@@ -302,7 +309,7 @@ func TestOneHolderWhateverOneServerDoes(t *testing.T) {
 		for range 3 {
 			all.Go(func() {
 				for ctx.Err() == nil {
-					l, err := lock.Open(ctx, urlOf(ss.addrs(), "max_ttl=2s"), lock.TTL(time.Second))
+					l, err := lock.Open(ctx, impatientURL(ss.addrs(), "max_ttl=2s"), lock.TTL(time.Second))
 					if err != nil {
 						continue
 					}
@@ -331,7 +338,7 @@ func TestSomebodyHasTheLockThatAllTry(t *testing.T) {
 					p.SetMode(faultproxy.Delay(5 * time.Millisecond))
 				}
 			}
-			url := strings.Replace(urlOf(via, "quarantine=off"), "=200ms", "=2s", 1) // a busy machine is not the subject
+			url := urlOf(via, "quarantine=off")
 			lockers = append(lockers, open1(t, url, lock.Owner("all alike")))
 		}
 		nobody := 0

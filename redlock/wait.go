@@ -2,10 +2,6 @@ package redlock
 
 import (
 	"context"
-	"math/bits"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -14,8 +10,8 @@ import (
 // offerTTL is how long a waiter that was offered the lock has to take it.
 const offerTTL = 500 * time.Millisecond
 
-// Wait implements [driver.Waiter]. For the first waiter of a store, it makes the
-// subscriptions.
+// Wait implements [driver.Waiter]. It never grants: only the replies to the next Take do.
+// For the first waiter of a store, it makes the subscriptions.
 func (s *store) Wait(ctx context.Context, c *driver.Claim) {
 	if !s.waits.Swap(true) {
 		s.subscribe(ctx)
@@ -24,10 +20,6 @@ func (s *store) Wait(ctx context.Context, c *driver.Claim) {
 	h := s.holdOf(c)
 	select {
 	case <-h.looks():
-		if from, ok := h.handed(); ok {
-			// If Left is less than half of the time to live, package lock renews soon.
-			c.Answer = driver.Answer{State: driver.Granted, From: from, Left: min(offerTTL, c.TTL/2-time.Millisecond)}
-		}
 	case <-ctx.Done():
 	}
 }
@@ -67,7 +59,7 @@ func (h *hold) looks() <-chan struct{} {
 func (h *hold) listen() {
 	h.looks()
 	for i, n := range h.s.nodes {
-		hears := !n.mute && n.sub.Listen(h.id, func(word string) { h.hear(i, word) })
+		hears := !n.mute.Load() && n.sub.Listen(h.id, func(string) { h.hear(i) })
 		h.mu.Lock()
 		h.seats[i].hears = hears
 		h.mu.Unlock()
@@ -83,36 +75,13 @@ func (h *hold) leave() {
 	}
 }
 
-// waits stores the servers' clocks as they were in the answers to the last request.
-func (h *hold) waits(samples []sample) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.look != nil {
-		h.clock = slices.Clone(samples)
-	}
-}
-
-// hear is called when server i has handed the lock to the claim. If the message comes
-// within the NodeTimeout of the last request, it counts as a late answer to that request,
-// which took the place in the queue. hear wakes the waiter when a majority has handed the
-// lock over, or when no other server follows the first one soon.
-func (h *hold) hear(i int, word string) {
+// hear is called when server i may have offered the lock to the claim. It wakes the waiter
+// when a majority has, or when no other server follows the first one soon.
+func (h *hold) hear(i int) {
 	const soon = 10 * time.Millisecond
-	number, ms, _ := strings.Cut(word, " ")
-	_, number, _ = strings.Cut(number, "-")
-	now := driver.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s := &h.seats[i]
-	s.told = true
-	if word == "" {
-		s.hears = false
-	}
-	if n, err := strconv.ParseInt(number, 10, 64); err == nil && s.hears && n == h.number && n > s.given && h.clock != nil && now.Sub(h.asked) <= h.s.o.NodeTimeout {
-		clock, _ := strconv.ParseInt(ms, 10, 64)
-		s.number, s.left = n, true
-		h.clock[i] = sample{h.asked, now, time.Duration(clock) * time.Millisecond}
-	}
+	h.seats[i].told = true
 	told := 0
 	for k := range h.seats {
 		if s := &h.seats[k]; s.told || s.number != 0 {
@@ -131,27 +100,4 @@ func (h *hold) wake() {
 	case h.look <- struct{}{}:
 	default:
 	}
-}
-
-// handed reports whether a majority has handed the lock to the claim, and since when the
-// claim surely has it.
-func (h *hold) handed() (from driver.Instant, ok bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	yes := uint64(0)
-	for i := range h.seats {
-		if h.seats[i].number == h.number {
-			yes |= 1 << i
-		}
-	}
-	if h.clock == nil || bits.OnesCount64(yes) < h.s.quorum {
-		return from, false
-	}
-	j := h.s.clocks.compare(driver.Now(), h.clock)
-	if !h.s.majority(yes, &j) {
-		return from, false
-	}
-	h.had = true
-	h.leave()
-	return h.asked, true
 }

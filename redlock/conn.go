@@ -1,0 +1,77 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/internal/redisserver"
+)
+
+// maxConnAge lets connections follow a host name that moves.
+const maxConnAge = 15 * time.Second
+
+// client has the store's own connections to one server, so that the application cannot use
+// them up.
+type client struct {
+	goredis.UniversalClient
+	theirs *goredis.Client
+	base   *goredis.Client
+	pool   *redisserver.Pool // nil if only base can manage the connections
+}
+
+// newClient returns a client with the options and hooks of theirs. It sends each request once,
+// waits at least for timeout, and calls check on each new connection.
+func newClient(theirs *goredis.Client, timeout time.Duration, check func(context.Context, *goredis.Conn) error) *client {
+	o := redisserver.Lean(theirs.Options())
+	if o.ReadTimeout >= 0 {
+		o.ReadTimeout = max(o.ReadTimeout, timeout, time.Second)
+	}
+	if o.ConnMaxLifetime <= 0 || o.ConnMaxLifetime > maxConnAge {
+		o.ConnMaxLifetime = maxConnAge
+	}
+	o.MinIdleConns = 0 // they would be dialed before the hooks are added
+	o.OnConnect = func(ctx context.Context, c *goredis.Conn) error {
+		if before := theirs.Options().OnConnect; before != nil {
+			if err := before(ctx, c); err != nil {
+				return err
+			}
+		}
+		return check(ctx, c)
+	}
+	base := goredis.NewClient(&o)
+	hooks, _ := redisserver.Hooks(theirs)
+	for _, hook := range hooks {
+		base.AddHook(hook)
+	}
+	c := &client{UniversalClient: base, theirs: theirs, base: base, pool: redisserver.NewPool(base, false)}
+	if c.pool != nil {
+		c.UniversalClient = c.pool.Client()
+	}
+	return c
+}
+
+func (c *client) send(ctx context.Context, r *redisserver.Request, renewal bool) {
+	switch {
+	case c.pool == nil:
+		redisserver.Send(ctx, c.base, r)
+	case renewal:
+		c.pool.Renew(ctx, r)
+	default:
+		c.pool.Send(ctx, r)
+	}
+}
+
+// Subscribe skips the check of the server, since a message grants nothing.
+func (c *client) Subscribe(ctx context.Context, channels ...string) *goredis.PubSub {
+	return c.theirs.Subscribe(ctx, channels...)
+}
+
+func (c *client) Close() error {
+	if c.pool == nil {
+		return c.base.Close()
+	}
+	return errors.Join(c.pool.Close(), c.base.Close())
+}

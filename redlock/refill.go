@@ -1,0 +1,105 @@
+package redlock
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// refillDelay is when a contested or slow grant asks the servers that it lacks, which may have
+// had the previous holder's key, or no connection. It is shorter than offerTTL.
+const refillDelay = 100 * time.Millisecond
+
+// refill is a held lock that some servers may lack.
+type refill struct {
+	h   *hold
+	ttl time.Duration
+}
+
+// refillAfter refills new locks after delay, and twice more if need be. Renewals do the rest.
+func (s *store) refillAfter(delay time.Duration, locks []refill) {
+	time.AfterFunc(delay, func() {
+		locks = slices.DeleteFunc(locks, func(l refill) bool { return !l.h.isPartial() })
+		if len(locks) == 0 || s.life.Err() != nil {
+			return
+		}
+		if s.refill(locks, false); delay < time.Second {
+			s.refillAfter(4*delay, locks)
+		}
+	})
+}
+
+// isPartial reports whether the lock is still in use, and a server lacks it.
+func (h *hold) isPartial() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := range h.seats {
+		if h.seats[i].number == 0 {
+			return !h.over && !h.kept
+		}
+	}
+	return false
+}
+
+// refill asks each server, in one request, for the locks that it does not have. They count
+// from the next renewal on, if it still has them then. holding says that a majority has just
+// confirmed the locks: without that, only servers with a vote may give them.
+func (s *store) refill(locks []refill, holding bool) {
+	type batch struct {
+		holds   []*hold
+		numbers []int64
+		errands []errand
+	}
+	batches := make([]batch, len(s.nodes))
+	for _, l := range locks {
+		to, number := l.h.beginRefill(l.ttl)
+		for _, i := range to {
+			b, entry, ms := &batches[i], l.h.entry(number, l.h.owner), l.ttl.Milliseconds()
+			b.holds, b.numbers = append(b.holds, l.h), append(b.numbers, number)
+			b.errands = append(b.errands, errand{take, &l.h.lock, &entry, &ms})
+		}
+	}
+	for i, b := range batches {
+		if b.holds == nil {
+			continue
+		}
+		s.taking.Add(1)
+		s.crew.run(func() {
+			defer s.taking.Add(-1)
+			ctx, cancel := context.WithTimeout(s.life, s.roundTimeout())
+			defer cancel()
+			answers, t, err := s.nodes[i].take(ctx, b.errands, holding)
+			for k, h := range b.holds {
+				answer := any(nil)
+				if err == nil {
+					answer = answers[k]
+				}
+				h.note(i, b.numbers[k], false, answer, t.latest, err)
+			}
+		})
+	}
+}
+
+// beginRefill counts a new request to the servers that lack the lock, if there are any.
+func (h *hold) beginRefill(ttl time.Duration) (to []int, number int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := range h.seats {
+		if s := &h.seats[i]; !h.over && !h.kept && s.number == 0 && s.out == 0 {
+			s.out++
+			to = append(to, i)
+		}
+	}
+	if to != nil {
+		h.number++
+		h.lives(ttl)
+	}
+	return to, h.number
+}
+
+// release notes that only MinHold keeps the lock, so that no server gets it for a full TTL.
+func (h *hold) release() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.kept = true
+}
