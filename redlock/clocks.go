@@ -67,6 +67,7 @@ type judgement struct {
 	seen    int  // how many servers have a reading
 	most    int  // how many are level
 	sure    bool // a server that is not level has jumped
+	shifted bool // all that were seen have moved against our clock: one more may show that they jumped
 }
 
 // reading is one server's clock in a comparison.
@@ -99,6 +100,7 @@ func (c *clocks) compare(now driver.Instant, samples []sample) judgement {
 			j.shift, j.fuzz, j.most = r.moved, r.slack, n
 		}
 	}
+	j.shifted = !c.ours.at.IsZero() && j.level(c.ours.ahead, c.ours.slack(now)) == 0
 	if j.most < j.seen && !c.ours.at.IsZero() {
 		// Some have jumped. Those that are where we expect them have not.
 		shift, fuzz := c.ours.ahead, c.ours.slack(now)

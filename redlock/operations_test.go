@@ -199,6 +199,32 @@ func TestBreakEndsMinHold(t *testing.T) {
 	tryLock(t, l, "n")
 }
 
+func TestMinHoldAboveMaxTTL(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{})
+	l := open1(t, urlOf(ss.addrs(), "quarantine=off&max_ttl=4s&ttl=4s"))
+	began := time.Now()
+	must(t, tryLock(t, l, "n", lock.MinHold(7*time.Second)).Release(t.Context()))
+	must(t, admin(t, ss[0].Addr()).FlushAll(t.Context()).Err())
+	awaitEverywhere(t, ss)
+	_, err := l.Acquire(t.Context(), "n", lock.MaxWait(30*time.Second))
+	if must(t, err); time.Since(began) < 6900*time.Millisecond {
+		t.Errorf("the lock was free after %v", time.Since(began))
+	}
+}
+
+func TestJumpedMajorityThatAnswersFirst(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{FakeClock: true})
+	ps, via := proxies(t, ss.addrs())
+	l := open1(t, urlOf(via, "quarantine=off"))
+	must(t, ss[:2].each(func(s *testserver.Redis) error { return s.Jump(time.Minute) }))
+	ps[2].SetMode(faultproxy.Delay(100 * time.Millisecond))
+	if _, err := l.TryAcquire(t.Context(), "n"); err == nil || !strings.Contains(err.Error(), "clock jumped") {
+		t.Errorf("TryAcquire: %v", err)
+	}
+}
+
 func TestFreshServersExplainThemselves(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})

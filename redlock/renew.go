@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -42,7 +43,9 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 		ttl, what := c.TTL, renew
 		if c.Op == driver.Free {
 			ttl, what = c.Keep, keep
-			s.holdOf(c).release()
+			if c.Keep < s.o.MaxTTL { // else more of MinHold may follow, and refills go on
+				s.holdOf(c).release()
+			}
 		}
 		r.asked[k] = renewed{h: s.holdOf(c), what: what, ms: ttl.Milliseconds()}
 		shortest = min(shortest, c.TTL)
@@ -133,18 +136,14 @@ func (r *renewal) close(claims []*driver.Claim) {
 		switch yes := r.s.votes(a.yes); {
 		case yes >= q:
 			c.Answer = driver.Answer{State: driver.Granted}
-			if c.Op == driver.Renew {
-				r.confirmed = append(r.confirmed, refill{a.h, c.TTL})
-			}
+			r.confirmed = append(r.confirmed, refill{a.h, cmp.Or(c.Keep, c.TTL)})
 		case n-a.no < q:
 			if c.Answer = (driver.Answer{State: driver.Gone, Err: driver.ErrTaken}); a.broken {
 				c.Err = driver.ErrRevoked
 			}
 		default:
 			c.Answer = driver.Answer{Err: answers(fmt.Sprintf("%d of %d servers renewed the lock, and %d are needed", yes, n, q), a.failed)}
-			if c.Op == driver.Renew {
-				r.unconfirmed = append(r.unconfirmed, refill{a.h, c.TTL})
-			}
+			r.unconfirmed = append(r.unconfirmed, refill{a.h, cmp.Or(c.Keep, c.TTL)})
 		}
 	}
 }

@@ -210,7 +210,7 @@ func (r *round) decided() (decided, settled bool) {
 	r.judged = false
 	for k := range r.votes {
 		switch v := &r.votes[k]; {
-		case v.beaten(), bits.OnesCount64(v.yes) >= r.s.quorum && v.won(r.judge()):
+		case v.beaten(), bits.OnesCount64(v.yes) >= r.s.quorum && v.won(r.judge()) && !r.clocks.shifted:
 		case len(v.failed) > len(r.s.nodes)-r.s.quorum:
 			settled = true
 		case v.heard() < r.s.quorum || len(v.others) == 0:
@@ -277,10 +277,10 @@ func (v *vote) first() bool {
 // once. early says that more answers may come.
 func (r *round) close(claims []*driver.Claim, early bool) (again []*driver.Claim) {
 	r.mu.Lock()
-	r.over, r.judged = true, r.judged && early
+	r.over, r.judged = true, false
 	clocks := r.judge()
 	r.mu.Unlock()
-	if !early || clocks.sure {
+	if !early || clocks.sure && !clocks.shifted {
 		r.s.clocks.settle(clocks)
 	}
 	var partial []refill
