@@ -39,7 +39,7 @@ func watchesOfAll(t testing.TB, z *testserver.ZooKeeper) (n int) {
 
 // Tokens grow over a release, an expiry, the removal of the parent and a restart
 // of every member.
-func TestTokensGrow(t *testing.T) {
+func TestTokensGrow_Long(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3})
 	c := admin(t, z)
@@ -48,6 +48,9 @@ func TestTokensGrow(t *testing.T) {
 		t.Helper()
 		st := storeOn(t, z.Addrs(), options(z))
 		c := claim(st, "n")
+		if after == "a release" {
+			c.TTL = 2 * shortTTL // this one expires
+		}
 		within(t, 20*time.Second, "a lock after "+after, func() bool { return c.Take(t.Context()) == nil })
 		if c.Token <= last {
 			t.Errorf("the token %d after %d, which was before %s", c.Token, last, after)
@@ -58,7 +61,7 @@ func TestTokensGrow(t *testing.T) {
 	expect.Free(t, take("the start"))
 	placeOf(take("a release")).s.finish(errClosed) // its time-out ends it
 	expect.Free(t, take("an expiry"))
-	within(t, 10*time.Second, "the parent is removed", func() bool {
+	within(t, waitLimit, "the parent is removed", func() bool {
 		found, _, err := c.Exists("/interlock/n~")
 		return err == nil && !found
 	})
@@ -98,7 +101,7 @@ func TestParentsVanish(t *testing.T) {
 			wg.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
 					name := "n" + strconv.Itoa(i%3)
-					h, err := l.Acquire(ctx, name, lock.TTL(4*time.Second), lock.WithToken())
+					h, err := l.Acquire(ctx, name, lock.TTL(ttl), lock.WithToken())
 					if err != nil {
 						if ctx.Err() == nil {
 							t.Errorf("Acquire of %s: %v", name, err)
@@ -187,7 +190,7 @@ func TestNothingIsLeft(t *testing.T) {
 		wg.Go(func() {
 			for j := range 20 {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+j)*3*time.Millisecond)
-				h, err := l.Acquire(ctx, "n"+strconv.Itoa(i%4), lock.TTL(4*time.Second))
+				h, err := l.Acquire(ctx, "n"+strconv.Itoa(i%4), lock.TTL(ttl))
 				cancel()
 				if err != nil {
 					continue

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/go-zookeeper/zk"
 
@@ -13,30 +12,24 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-func TestConformance(t *testing.T) {
-	for _, mode := range []struct {
-		name    string
-		o       testserver.ZooKeeperOptions
-		without []string
-	}{
-		// What the client does without an answer does not depend on the number of servers.
-		{"one server", testserver.ZooKeeperOptions{Own: true}, []string{"Network", "Pause"}},
-		{"three servers", testserver.ZooKeeperOptions{Own: true, Members: 3}, nil},
-	} {
-		t.Run(mode.name, func(t *testing.T) {
-			conformance.Run(t, conformance.Subject{
-				Start: func(context.Context) (*conformance.Server, error) { return startForConformance(t, mode.o), nil },
-				WithAddr: func(_, addr string) (string, error) {
-					return "zookeeper://" + addr + "?tick=200ms", nil
-				},
-				ServerAddr: func(url string) (string, error) {
-					hosts, _, _ := strings.Cut(strings.TrimPrefix(url, "zookeeper://"), "?")
-					return strings.Split(hosts, ",")[0], nil
-				},
-				Without: append(mode.without, "SmallestPool", "Login"), // a session has one connection; see TestUsers
-			})
-		})
-	}
+func TestConformance(t *testing.T) { runConformance(t, testserver.ZooKeeperOptions{Own: true}) }
+
+func TestConformanceOfAnEnsemble_Long(t *testing.T) {
+	runConformance(t, testserver.ZooKeeperOptions{Own: true, Members: 3})
+}
+
+func runConformance(t *testing.T, o testserver.ZooKeeperOptions) {
+	conformance.Run(t, conformance.Subject{
+		Start: func(context.Context) (*conformance.Server, error) { return startForConformance(t, o), nil },
+		WithAddr: func(_, addr string) (string, error) {
+			return "zookeeper://" + addr + "?tick=200ms", nil
+		},
+		ServerAddr: func(url string) (string, error) {
+			hosts, _, _ := strings.Cut(strings.TrimPrefix(url, "zookeeper://"), "?")
+			return strings.Split(hosts, ",")[0], nil
+		},
+		Without: []string{"SmallestPool", "Login"}, // a session has one connection; see TestUsers
+	})
 }
 
 func startForConformance(t *testing.T, o testserver.ZooKeeperOptions) *conformance.Server {
@@ -77,10 +70,11 @@ func ignoreNoNode(err error) error {
 // adminOf is a client that is not under test.
 func adminOf(t testing.TB, z *testserver.ZooKeeper) (c *zk.Conn, done func()) {
 	t.Helper()
-	c, _, err := zk.Connect(z.Addrs(), 10*time.Second, zk.WithLogger(silent{}), zk.WithLogInfo(false))
+	c, _, err := zk.Connect(z.Addrs(), ttl, zk.WithLogger(silent{}), zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
+	within(t, waitLimit, "the admin has a session", func() bool { return c.State() == zk.StateHasSession })
 	return c, c.Close
 }
 

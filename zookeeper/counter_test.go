@@ -72,11 +72,10 @@ func TestCounterUsedUp(t *testing.T) {
 		grants  int
 		last    lock.Token
 	)
-	end := time.Now().Add(5 * time.Second)
 	for i := range 12 {
 		wg.Go(func() {
-			for time.Now().Before(end) {
-				h, err := lockers[i%4].Acquire(t.Context(), "n", lock.TTL(4*time.Second), lock.WithToken())
+			for range 100 {
+				h, err := lockers[i%4].Acquire(t.Context(), "n", lock.TTL(ttl), lock.WithToken(), lock.MaxWait(time.Minute))
 				if err != nil {
 					t.Error(err)
 					return
@@ -98,7 +97,7 @@ func TestCounterUsedUp(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	path, err := c.Create("/interlock/n~/x~", nil, zk.FlagEphemeral|zk.FlagSequence, zk.WorldACL(zk.PermAll))
+	path, err := admin(t, z).Create("/interlock/n~/x~", nil, zk.FlagEphemeral|zk.FlagSequence, zk.WorldACL(zk.PermAll))
 	must(t, err)
 	t.Logf("%d grants, then the server gives %s", grants, path)
 	if doubles > 0 {

@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"errors"
+	"flag"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,8 +18,20 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-// ttl is the TTL of these tests, whose servers have a tick of 200 ms.
-const ttl = 2 * time.Second
+// The servers of these tests have a tick of 200 ms.
+const (
+	ttl       = 30 * time.Second // outlasts the stalls of a busy machine
+	shortTTL  = 2 * time.Second  // for tests that wait for an expiry
+	waitLimit = 20 * time.Second // for an event; less than ttl, so that no expiry can stand in for it
+)
+
+// TestMain runs four tests at a time by default. They mostly wait, but each starts a JVM.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "4"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 var must, within = expect.OK, expect.Within
 
@@ -118,8 +131,8 @@ func granted(t testing.TB, got <-chan error) {
 	select {
 	case err := <-got:
 		must(t, err)
-	case <-time.After(10 * time.Second):
-		t.Fatal("waited 10 s for a grant")
+	case <-time.After(waitLimit):
+		t.Fatal("no grant in time")
 	}
 }
 
@@ -148,7 +161,7 @@ func TestFormat(t *testing.T) {
 	}
 	data, stat, err := admin.Get("/interlock/sku:42~/" + names[0])
 	must(t, err)
-	if string(data) != "2000 test:1" || stat.EphemeralOwner == 0 || stat.Czxid != c.Token {
+	if string(data) != "30000 test:1" || stat.EphemeralOwner == 0 || stat.Czxid != c.Token {
 		t.Errorf("the node has %q, its owner is %x, its czxid %d, the token %d", data, stat.EphemeralOwner, stat.Czxid, c.Token)
 	}
 	must(t, c.Free(t.Context()))

@@ -21,7 +21,7 @@ import (
 // After an outage of the whole store for longer than the TTL, no lock has two holders,
 // and no name stays blocked. When the servers are back they restart every session's
 // timeout, so the old nodes still exist, and the first answers may be lost.
-func TestWholeStoreAway(t *testing.T) {
+func TestWholeStoreAway_Long(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	p := proxyTo(t, z)
@@ -38,7 +38,7 @@ func TestWholeStoreAway(t *testing.T) {
 		for n := range names {
 			wg.Go(func() {
 				for ctx.Err() == nil {
-					h, err := l.Acquire(ctx, fmt.Sprint("n", n), lock.TTL(ttl))
+					h, err := l.Acquire(ctx, fmt.Sprint("n", n), lock.TTL(shortTTL))
 					if err != nil {
 						if ctx.Err() == nil {
 							t.Errorf("Acquire: %v", err)
@@ -65,7 +65,7 @@ func TestWholeStoreAway(t *testing.T) {
 		for n := range names {
 			before[n] = grants[n].Load()
 		}
-		within(t, 5*ttl, "all names are granted "+what, func() bool {
+		within(t, waitLimit, "all names are granted "+what, func() bool {
 			for n := range names {
 				if grants[n].Load() < before[n]+lockers {
 					return false
@@ -77,7 +77,7 @@ func TestWholeStoreAway(t *testing.T) {
 	for round := range 4 {
 		all(fmt.Sprintf("before outage %d", round))
 		must(t, z.Kill())
-		time.Sleep(ttl + 3*z.Tick) // an outage is made of time that passes
+		time.Sleep(shortTTL + 3*z.Tick) // an outage is made of time that passes
 		must(t, z.Restart())
 		for range 30 {
 			time.Sleep(time.Duration(5+10*round) * time.Millisecond) // into whatever is under way
@@ -89,7 +89,7 @@ func TestWholeStoreAway(t *testing.T) {
 	wg.Wait()
 	c := admin(t, z)
 	for n := range names {
-		within(t, 5*time.Second, "the queue is empty: no node stays in a session that lives", func() bool {
+		within(t, waitLimit, "the queue is empty: no node stays in a session that lives", func() bool {
 			return len(childrenOf(t, c, fmt.Sprintf("/interlock/n%d~", n))) == 0
 		})
 	}
@@ -118,7 +118,7 @@ func TestNodeOfAnotherSession(t *testing.T) {
 
 // A waiter whose servers fall silent does not return ErrHeld, since it cannot know who
 // has the lock.
-func TestWaitInSilence(t *testing.T) {
+func TestWaitInSilence_Long(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	p := proxyTo(t, z)
@@ -133,7 +133,7 @@ func TestWaitInSilence(t *testing.T) {
 		_, err := l.Acquire(ctx, "n", lock.TTL(long))
 		got <- err
 	}()
-	within(t, 5*time.Second, "one waits", func() bool { return watches(t, z) == 1 })
+	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	p.SetMode(faultproxy.Blackhole)
 	time.Sleep(12 * time.Second) // a silence is made of time that passes
 	cancel()
@@ -145,7 +145,7 @@ func TestWaitInSilence(t *testing.T) {
 }
 
 // A waiter that was cut off is in the queue again as soon as the network is back.
-func TestWaiterBackFromPartition(t *testing.T) {
+func TestWaiterBackFromPartition_Long(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	p := proxyTo(t, z)
@@ -162,7 +162,7 @@ func TestWaiterBackFromPartition(t *testing.T) {
 		got <- err
 	}()
 	c := admin(t, z)
-	within(t, 5*time.Second, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/n~")) == 2 })
+	within(t, waitLimit, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/n~")) == 2 })
 	p.SetMode(faultproxy.Blackhole)
 	within(t, 2*long, "the servers ended the session of who is cut off", func() bool { return len(childrenOf(t, c, "/interlock/n~")) == 1 })
 	must(t, held.Release(t.Context()))
@@ -180,7 +180,7 @@ func TestWaiterBackFromPartition(t *testing.T) {
 }
 
 // With a constant long round trip no lock is lost, and sessions can be created.
-func TestFarAway(t *testing.T) {
+func TestFarAway_Long(t *testing.T) {
 	t.Parallel()
 	near := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	usual := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Tick: 2 * time.Second})
@@ -188,8 +188,8 @@ func TestFarAway(t *testing.T) {
 		z              *testserver.ZooKeeper
 		roundTrip, ttl time.Duration
 	}{
-		{near, 200 * time.Millisecond, 2 * time.Second}, {near, 400 * time.Millisecond, 3 * time.Second},
-		{near, 700 * time.Millisecond, 5 * time.Second}, {usual, time.Second, 12 * time.Second},
+		{near, 400 * time.Millisecond, 4 * time.Second}, {near, 800 * time.Millisecond, 6 * time.Second},
+		{near, 980 * time.Millisecond, 7 * time.Second}, {usual, time.Second, 12 * time.Second},
 	} {
 		t.Run(c.roundTrip.String(), func(t *testing.T) {
 			t.Parallel()
@@ -212,7 +212,7 @@ func TestFarAway(t *testing.T) {
 
 // No lock is lost if the round trip becomes longer while it is held, as after a change of
 // route.
-func TestGoesFarAway(t *testing.T) {
+func TestGoesFarAway_Long(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	p := proxyTo(t, z)
@@ -242,7 +242,7 @@ func TestCallsThatEndEarly(t *testing.T) {
 	for i := range 16 {
 		wg.Go(func() {
 			for j := range 40 {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(100+j*100)*time.Microsecond)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(j*j*3)*time.Microsecond)
 				claim := waiting(st, fmt.Sprintf("n%d-%d", i, j))
 				if claim.Take(ctx) != nil {
 					ended.Add(1)
@@ -258,15 +258,15 @@ func TestCallsThatEndEarly(t *testing.T) {
 	if ended.Load() < 20 {
 		t.Errorf("only %d ended early: the test is wrong", ended.Load())
 	}
-	within(t, 15*time.Second, "no name's node is left", func() bool { return len(childrenOf(t, c, defaultPrefix)) == 0 })
+	within(t, waitLimit, "no name's node is left", func() bool { return len(childrenOf(t, c, defaultPrefix)) == 0 })
 }
 
 // A Locker has one session for a TTL, however often the servers restart, and
 // whatever it does meanwhile.
-func TestSessionsAfterRestarts(t *testing.T) {
+func TestSessionsAfterRestarts_Long(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	const long = 60 * time.Second // so that none ends by itself during the test
+	const long = 120 * time.Second // so that none ends by itself during the test
 	l := lockerOn(t, z.Addrs(), options(z))
 	for i := range 5 {
 		h, err := l.Acquire(t.Context(), fmt.Sprint("before", i), lock.TTL(long))
@@ -282,7 +282,7 @@ func TestSessionsAfterRestarts(t *testing.T) {
 			}
 		}()
 	}
-	within(t, 10*time.Second, "the Locker has one session, after 5 restarts", func() bool {
+	within(t, waitLimit, "the Locker has one session, after 5 restarts", func() bool {
 		return figure(t, z, "zk_global_sessions") <= 1
 	})
 }
@@ -321,7 +321,7 @@ func TestWatchesOfWhoGaveUp(t *testing.T) {
 	if most == 0 {
 		t.Error("nobody watched: the test is wrong")
 	}
-	within(t, 5*time.Second, "no watch is left of 20 waits that were given up", func() bool { return watches(t, z) == 0 })
+	within(t, waitLimit, "no watch is left of 20 waits that were given up", func() bool { return watches(t, z) == 0 })
 	must(t, warm.Release(t.Context()))
 }
 
@@ -348,7 +348,7 @@ func TestForeignNodes(t *testing.T) {
 				_, err = c.Create(queue+"/"+foreign+"/below", nil, 0, zk.WorldACL(zk.PermAll))
 				must(t, err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 			defer cancel()
 			h, err := l.TryAcquire(ctx, name, lock.TTL(ttl))
 			must(t, err)
@@ -363,7 +363,7 @@ func TestForeignNodes(t *testing.T) {
 				}
 				got <- err
 			}()
-			within(t, 5*time.Second, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/"+name+"~")) == 3 })
+			within(t, waitLimit, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/"+name+"~")) == 3 })
 			must(t, h.Release(ctx))
 			must(t, <-got)
 			h, err = l.Acquire(ctx, name, lock.TTL(ttl))

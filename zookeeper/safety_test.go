@@ -20,9 +20,9 @@ import (
 
 // A follower that is cut off still answers reads, even for a session that the others have
 // ended. Only a transaction proves that a session is alive.
-func TestTrustNeedsAQuorum(t *testing.T) {
+func TestTrustNeedsAQuorum_Long(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3, Settings: []string{"syncLimit=40"}})
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3, Settings: []string{"syncLimit=100"}})
 	leader := z.Leader(t.Context())
 	follower := z.Members[0]
 	if follower == leader {
@@ -31,7 +31,7 @@ func TestTrustNeedsAQuorum(t *testing.T) {
 	st := storeOn(t, []string{follower.Addr()}, options(z))
 	c := taken(t, st, "n")
 	// In the lock's own session, reads would wait behind the transactions that keep it.
-	s, err := st.connect(t.Context(), ttl, longAnswer)
+	s, err := st.connect(t.Context(), 2*shortTTL, longAnswer)
 	must(t, err)
 	defer st.end(s)
 	for _, m := range z.Members {
@@ -41,7 +41,7 @@ func TestTrustNeedsAQuorum(t *testing.T) {
 	}
 	cut := driver.Now()
 	reads := 0
-	within(t, 2*ttl, "the session ran out, though its reads are answered", func() bool {
+	within(t, waitLimit, "the session ran out, though its reads are answered", func() bool {
 		if _, err := s.stat(t.Context(), st.o.Prefix); err == nil {
 			reads++
 		}
@@ -102,16 +102,16 @@ func TestWaitersNodeDeleted(t *testing.T) {
 	queue := st.queue("n")
 	one, two := waiting(st, "n"), waiting(st, "n")
 	first := await(t.Context(), st, one)
-	within(t, 5*time.Second, "one waits", func() bool { return watches(t, z) == 1 })
+	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	second := await(t.Context(), st, two)
-	within(t, 5*time.Second, "two wait", func() bool { return watches(t, z) == 2 })
+	within(t, waitLimit, "two wait", func() bool { return watches(t, z) == 2 })
 	for _, name := range childrenOf(t, admin, queue) {
 		if isOf(name, one.ID) {
 			must(t, admin.Delete(queue+"/"+name, -1))
 		}
 	}
 	// The second's watch has fired when it watches the holder, as the first does.
-	within(t, 5*time.Second, "the second watches the holder's node", func() bool {
+	within(t, waitLimit, "the second watches the holder's node", func() bool {
 		text, err := testserver.Word(t.Context(), z.Addrs()[0], "wchp")
 		must(t, err)
 		return watches(t, z) == 1 && slices.Contains(splitLines(text), placeOf(holder).node)
@@ -181,7 +181,7 @@ func TestOrderIsThatOfCreation(t *testing.T) {
 			must(t, err)
 			claim := waiting(st, number)
 			got := await(t.Context(), st, claim)
-			within(t, 5*time.Second, "it waits for the older node", func() bool { return watches(t, z) == 1 })
+			within(t, waitLimit, "it waits for the older node", func() bool { return watches(t, z) == 1 })
 			younger := queue + "/" + seatOf("B") + "~0000000000"
 			_, err = c.Create(younger, []byte("2000 somebody"), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
 			must(t, err)
@@ -218,7 +218,7 @@ func TestLostAnswer(t *testing.T) {
 		p.SetMode(faultproxy.HoldReplies)
 		got := make(chan error, 1)
 		go func() { got <- claim.Take(t.Context()) }()
-		within(t, 5*time.Second, "the node is there", func() bool { return len(childrenOf(t, c, queue)) == 1 })
+		within(t, waitLimit, "the node is there", func() bool { return len(childrenOf(t, c, queue)) == 1 })
 		p.Cut() // the answer is lost, also if it is not there yet
 		p.SetMode(faultproxy.Pass)
 		if err := <-got; !errors.Is(err, driver.ErrUnavailable) || claim.State != driver.Unknown {
@@ -283,7 +283,7 @@ func TestUnconfirmedReleaseRetiresTheSession(t *testing.T) {
 	}
 	must(t, other.Free(t.Context()))
 	placeOf(stuck).leave() // who frees it in the background gives up
-	within(t, 5*time.Second, "the session ended with its last lock, and with it the node", func() bool {
+	within(t, waitLimit, "the session ended with its last lock, and with it the node", func() bool {
 		found, _, err := c.Exists(node)
 		must(t, err)
 		return !found
@@ -340,18 +340,20 @@ func TestBrokenLockKeepsOthersOutUntilItsRelease(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{})
 	l := lockerOn(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), t.Name(), lock.TTL(2*time.Second), lock.MinHold(4*time.Second))
+	h, err := l.Acquire(t.Context(), t.Name(), lock.TTL(ttl), lock.MinHold(ttl))
 	must(t, err)
 	held, err := lock.Inspect(t.Context(), l, t.Name())
 	must(t, err)
 	must(t, lock.Break(t.Context(), l, held[0]))
-	<-h.Context().Done()
+	if err := h.Confirm(t.Context()); !errors.Is(err, lock.ErrLost) || h.Context().Err() == nil {
+		t.Fatalf("after Break: %v", err)
+	}
 	time.Sleep(200 * time.Millisecond) // its work still runs
-	if next, err := l.TryAcquire(t.Context(), t.Name(), lock.TTL(2*time.Second)); !errors.Is(err, lock.ErrHeld) {
+	if next, err := l.TryAcquire(t.Context(), t.Name(), lock.TTL(ttl)); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("before the broken lock was released: %v, %v", next, err)
 	}
 	_ = h.Release(t.Context())
-	next, err := l.TryAcquire(t.Context(), t.Name(), lock.TTL(2*time.Second))
+	next, err := l.TryAcquire(t.Context(), t.Name(), lock.TTL(ttl))
 	must(t, err)
 	must(t, next.Release(t.Context()))
 }
@@ -378,13 +380,14 @@ func TestNothingIsLeftOfADeletedLockWithMinHold(t *testing.T) {
 func TestInspectBesideFourTTLs(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{})
-	l := lockerOn(t, z.Addrs(), options(z))
+	l, st := withStore(t, z.Addrs(), options(z))
 	for i := range maxClasses {
 		name := t.Name() + strconv.Itoa(i)
-		h, err := l.Acquire(t.Context(), name, lock.TTL(2*time.Second+time.Duration(i)*200*time.Millisecond))
+		h, err := l.Acquire(t.Context(), name, lock.TTL(ttl+time.Second+time.Duration(i)*200*time.Millisecond))
 		must(t, err)
 		defer func() { must(t, h.Release(t.Context())) }()
 	}
+	st.lastTTL.Store(0) // as if that session had given way to another TTL
 	if all, err := lock.Inspect(t.Context(), l, t.Name()+"0"); err != nil || len(all) != 1 {
 		t.Errorf("%v, %v", all, err)
 	}

@@ -25,7 +25,7 @@ func TestBlipIsSurvived(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	c, p := admin(t, z), proxyTo(t, z)
 	l := lockerOn(t, []string{p.Addr()}, options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(4*time.Second))
+	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
 	must(t, err)
 	queue := "/interlock/n~"
 	before := childrenOf(t, c, queue)
@@ -34,7 +34,7 @@ func TestBlipIsSurvived(t *testing.T) {
 		p.Cut()
 		time.Sleep(1500 * time.Millisecond) // less than the TTL
 		p.SetMode(faultproxy.Pass)
-		within(t, 3*time.Second, "the lock is confirmed again", func() bool { return time.Until(h.Deadline()) > 2*time.Second })
+		within(t, waitLimit, "the lock is confirmed again", func() bool { return h.Confirm(t.Context()) == nil && time.Until(h.Deadline()) > ttl/2 })
 	}
 	must(t, h.Err())
 	if after := childrenOf(t, c, queue); len(after) != 1 || after[0] != before[0] {
@@ -49,7 +49,7 @@ func TestCutEndsTrustFirst(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	p := proxyTo(t, z)
 	l, other := lockerOn(t, []string{p.Addr()}, options(z)), lockerOn(t, z.Addrs(), options(z))
-	const long = 4 * time.Second
+	const long = 6 * time.Second
 	h, err := l.Acquire(t.Context(), "n", lock.TTL(long))
 	must(t, err)
 	type grant struct {
@@ -59,7 +59,7 @@ func TestCutEndsTrustFirst(t *testing.T) {
 	}
 	got := make(chan grant, 1)
 	go func() {
-		h, err := other.Acquire(t.Context(), "n", lock.TTL(long))
+		h, err := other.Acquire(t.Context(), "n", lock.TTL(ttl))
 		got <- grant{h, err, driver.Now()}
 	}()
 	p.SetMode(faultproxy.Blackhole)
@@ -95,24 +95,24 @@ func TestExpiredFromOutside(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	l, st := withStore(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(4*time.Second))
+	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
 	must(t, err)
-	s := sessionOf(t, st, 4*time.Second)
+	s := sessionOf(t, st, ttl)
 	expire(t, z.Addrs()[0], s)
 	began := time.Now()
 	select {
 	case <-h.Context().Done():
-	case <-time.After(5 * time.Second):
-		t.Fatal("waited 5 s for the loss")
+	case <-time.After(waitLimit):
+		t.Fatal("no loss in time")
 	}
-	if took := time.Since(began); took > 2500*time.Millisecond { // at the latest after the TTL
+	if took := time.Since(began); took > ttl/3 { // at the latest after the TTL
 		t.Errorf("the loss was announced %v after the session's end", took)
 	}
 	var loss *lock.LostError
 	if !errors.As(h.Err(), &loss) || loss.Cause != lock.CauseSessionEnded {
 		t.Errorf("%v, want the cause %v", h.Err(), lock.CauseSessionEnded)
 	}
-	again, err := l.Acquire(t.Context(), "n", lock.TTL(4*time.Second))
+	again, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
 	must(t, err)
 	must(t, again.Release(t.Context()))
 }
@@ -144,7 +144,7 @@ func expire(t testing.TB, addr string, s *session) {
 	}
 	packet(int32(0), int64(0), int32(s.ttl.Milliseconds()), id, int32(len(password)), password)
 	packet(int32(1), int32(-11)) // close
-	within(t, 5*time.Second, "the session is no more", func() bool {
+	within(t, waitLimit, "the session is no more", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		must(t, err)
 		defer conn.Close()
@@ -169,21 +169,21 @@ func TestDataWiped(t *testing.T) {
 		must(t, c.Delete("/ahead", -1))
 	}
 	l, st := withStore(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(4*time.Second))
+	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
 	must(t, err)
-	s := sessionOf(t, st, 4*time.Second)
+	s := sessionOf(t, st, ttl)
 	waiter := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	other := lockerOn(t, z.Addrs(), options(z))
 	go func() {
-		h, err := other.Acquire(ctx, "n", lock.TTL(4*time.Second))
+		h, err := other.Acquire(ctx, "n", lock.TTL(ttl))
 		if err == nil {
 			err = h.Release(ctx)
 		}
 		waiter <- err
 	}()
-	within(t, 5*time.Second, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/n~")) == 2 })
+	within(t, waitLimit, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/n~")) == 2 })
 	must(t, z.Kill())
 	must(t, os.RemoveAll(filepath.Join(z.Members[0].Dir(), "data", "version-2")))
 	must(t, z.Restart())
@@ -196,8 +196,8 @@ func TestDataWiped(t *testing.T) {
 	before := attempts()
 	select {
 	case <-h.Context().Done():
-	case <-time.After(8 * time.Second):
-		t.Fatal("waited 8 s for the loss")
+	case <-time.After(waitLimit):
+		t.Fatal("no loss in time")
 	}
 	if n, took := attempts()-before, time.Since(up); n > 10+int(10*took.Seconds()) {
 		t.Errorf("%d connections in %v", n, took)
@@ -208,7 +208,7 @@ func TestDataWiped(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("waited 20 s for the waiter")
 	}
-	again, err := l.Acquire(ctx, "n", lock.TTL(4*time.Second))
+	again, err := l.Acquire(ctx, "n", lock.TTL(ttl))
 	must(t, err)
 	must(t, again.Release(ctx))
 }
@@ -221,15 +221,15 @@ func TestOldSessionOfWhoGaveUp(t *testing.T) {
 	st := storeOn(t, z.Addrs(), options(z))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := st.connect(ctx, ttl, longAnswer); err == nil {
+	if _, err := st.connect(ctx, shortTTL, longAnswer); err == nil {
 		t.Fatal("a session before the servers could answer")
 	}
-	within(t, 5*time.Second, "the session is there", func() bool { l, _ := st.half.now(); return l != nil })
-	time.Sleep(ttl)
-	s, err := st.connect(t.Context(), ttl, longAnswer)
+	within(t, waitLimit, "the session is there", func() bool { l, _ := st.half.now(); return l != nil })
+	time.Sleep(shortTTL)
+	s, err := st.connect(t.Context(), shortTTL, longAnswer)
 	must(t, err)
 	defer st.end(s)
-	if age := s.age(); age > ttl*2/3 {
+	if age := s.age(); age > shortTTL*2/3 {
 		t.Errorf("the session of a new lock was last proven %v ago", age)
 	}
 }

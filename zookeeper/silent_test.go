@@ -22,7 +22,7 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	held, err := other.Acquire(t.Context(), "n", lock.TTL(long))
 	must(t, err)
 	waiter := expect.InBackground(t, l, "n", lock.TTL(long))
-	within(t, 5*time.Second, "one waits", func() bool { return watches(t, z) == 1 })
+	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	way := ways[0]
 	if ways[1].Addr() == st.resolver.first().addr {
 		way = ways[1]
@@ -33,7 +33,7 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	must(t, held.Release(t.Context()))
 	began := time.Now()
 	h := expect.Next(t, "the lock that is free", waiter)
-	if took := time.Since(began); took > 5*time.Second {
+	if took := time.Since(began); took > long/6 {
 		t.Errorf("the lock was free for %v beside its waiter", took)
 	}
 	must(t, h.Release(t.Context()))

@@ -39,7 +39,7 @@ func TestWaitedLockOnAStockServer_Long(t *testing.T) {
 	p.SetMode(faultproxy.Pass)
 	for _, h := range won {
 		must(t, h.Err())
-		within(t, 10*time.Second, "the lock is confirmed", func() bool { return h.Confirm(t.Context()) == nil })
+		within(t, waitLimit, "the lock is confirmed", func() bool { return h.Confirm(t.Context()) == nil })
 	}
 }
 

@@ -30,13 +30,13 @@ func TestWaiterThatWonKeepsTheLock(t *testing.T) {
 			won <- errors.Join(h.Confirm(t.Context()), h.Release(t.Context()))
 		}
 	}()
-	within(t, 5*time.Second, "one waits", func() bool { return watches(t, z) == 1 })
+	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	time.Sleep(2 * waitsAfter) // and says so
 	go func() {
 		_, err := third.Acquire(t.Context(), "n")
 		got <- err
 	}()
-	within(t, 5*time.Second, "two wait", func() bool { return watches(t, z) == 2 })
+	within(t, waitLimit, "two wait", func() bool { return watches(t, z) == 2 })
 	must(t, held.Release(t.Context()))
 	must(t, <-won)
 	select {
@@ -93,7 +93,7 @@ func TestTurnIsTakenOnce(t *testing.T) {
 		t.Errorf("it does not queue anew: its node is %q", p.node)
 	}
 	must(t, other.Free(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	st.Wait(ctx, &next.Claim)
 	must(t, next.Take(ctx))
@@ -118,13 +118,13 @@ func TestDeadWaiterForASlot(t *testing.T) {
 	dead, live := claims[2].Data.(*place), claims[3]
 	dead.lookAhead(t.Context()) // it says that it waits, and nothing more
 	must(t, claims[0].Free(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	for live.Take(ctx) != nil && ctx.Err() == nil {
 		st.Wait(ctx, &live.Claim)
 	}
 	if live.State != driver.Granted {
-		t.Errorf("a slot was not to be had within 10s")
+		t.Errorf("a slot was not to be had in time")
 	}
 }
 

@@ -32,6 +32,7 @@ func protected(t *testing.T) *testserver.ZooKeeper {
 }
 
 func TestUsers(t *testing.T) {
+	t.Parallel()
 	z := protected(t)
 	addr := z.Addrs()[0]
 	l, err := lock.Open(t.Context(), login(addr, hard, "/app"))
@@ -48,7 +49,7 @@ func TestUsers(t *testing.T) {
 		"no user":          "zookeeper://" + addr + "/app?tick=200ms",
 		"below that":       "zookeeper://" + addr + "/app/deeper?tick=200ms",
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 		l, err := lock.Open(ctx, url)
 		if err == nil {
 			_, err = l.Acquire(ctx, "n")
@@ -100,13 +101,14 @@ func TestPrefixIsMade(t *testing.T) {
 
 // The user is authenticated on every connection, even if the first ones are cut during
 // that.
-func TestUserSurvivesReconnects(t *testing.T) {
+func TestUserSurvivesReconnects_Long(t *testing.T) {
+	t.Parallel()
 	z := protected(t)
 	p := proxyTo(t, z)
 	o := options(z)
 	o.Prefix, o.User, o.Password = "/app", "user", hard
 	l := lockerOn(t, []string{p.Addr()}, o)
-	held, err := l.Acquire(t.Context(), "held", lock.TTL(4*time.Second))
+	held, err := l.Acquire(t.Context(), "held", lock.TTL(ttl))
 	must(t, err)
 	random := rand.New(rand.NewPCG(7, 7))
 	for i := range 20 {
@@ -122,10 +124,10 @@ func TestUserSurvivesReconnects(t *testing.T) {
 			time.Sleep(time.Second) // let the connections be cut for a while
 			p.SetMode(faultproxy.Pass)
 		}
-		const limit = 3 * time.Second
+		const limit = waitLimit
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		began := time.Now()
-		h, err := l.Acquire(ctx, "n", lock.TTL(4*time.Second))
+		h, err := l.Acquire(ctx, "n", lock.TTL(ttl))
 		if took := time.Since(began); took > limit+time.Second {
 			t.Errorf("round %d: Acquire returned after %v", i, took)
 		}
@@ -134,9 +136,9 @@ func TestUserSurvivesReconnects(t *testing.T) {
 			t.Fatalf("round %d: %v", i, err)
 		}
 		must(t, h.Release(t.Context()))
-		within(t, 3*time.Second, "the held lock is confirmed again", func() bool {
+		within(t, waitLimit, "the held lock is confirmed again", func() bool {
 			must(t, held.Err())
-			return time.Until(held.Deadline()) > 2*time.Second
+			return held.Confirm(t.Context()) == nil && time.Until(held.Deadline()) > ttl/2
 		})
 	}
 	must(t, held.Release(t.Context()))

@@ -11,6 +11,7 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -127,6 +128,9 @@ func TestServerTalksNonsense(t *testing.T) {
 	whole := func(body ...int32) func(xid, op int32) []byte { // an answer without an error, and its body
 		return func(xid, _ int32) []byte { return frame(ints(append([]int32{xid, 0, 1, 0}, body...)...)) }
 	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	var wg sync.WaitGroup
 	for name, c := range map[string]struct {
 		greeting []byte
 		answer   func(xid, op int32) []byte
@@ -156,7 +160,7 @@ func TestServerTalksNonsense(t *testing.T) {
 			if late && c.answer == nil {
 				continue
 			}
-			answer := c.answer
+			name, answer := name, c.answer
 			if late {
 				name += ", later"
 				answer = func(xid, op int32) []byte {
@@ -166,15 +170,18 @@ func TestServerTalksNonsense(t *testing.T) {
 					return c.answer(xid, op)
 				}
 			}
-			t.Run(name, func(t *testing.T) { nonsense(t, c.greeting, answer) })
+			wg.Go(func() { t.Run(name, func(t *testing.T) { nonsense(t, c.greeting, answer) }) })
 		}
+	}
+	wg.Wait()
+	runtime.ReadMemStats(&after)
+	if mb := (after.TotalAlloc - before.TotalAlloc) >> 20; mb > 20 {
+		t.Errorf("it cost %d MB", mb)
 	}
 }
 
 func nonsense(t *testing.T, greeting []byte, answer func(xid, op int32) []byte) {
 	addr := liar(t, func() []byte { return greeting }, answer)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	l, err := lock.Open(ctx, "zookeeper://"+addr+"?tick=200ms", lock.TTL(4*time.Second))
@@ -182,12 +189,8 @@ func nonsense(t *testing.T, greeting []byte, answer func(xid, op int32) []byte) 
 		_, err = l.Acquire(ctx, "n")
 		must(t, l.Close())
 	}
-	runtime.ReadMemStats(&after)
 	if !errors.Is(err, lock.ErrUnavailable) {
 		t.Errorf("%v, want that the store is unavailable", err)
-	}
-	if mb := (after.TotalAlloc - before.TotalAlloc) >> 20; mb > 20 {
-		t.Errorf("it cost %d MB", mb)
 	}
 }
 
