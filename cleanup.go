@@ -111,7 +111,8 @@ func (f *freeing) send(ctx context.Context, a *attempt) {
 	a.Claim = h.claim(driver.Free, max(h.TTL(), h.settings.ttl)) // a late copy of a Take has the first TTL
 	a.Timeout = patience
 	if left := h.keepUntil().Left(driver.Now()); left > 0 {
-		a.Claim.Keep = min(max(left, time.Millisecond), l.traits.MaxTTL)
+		a.Claim.MinHoldLeft = max(left, time.Millisecond)
+		a.Claim.Keep = min(a.Claim.MinHoldLeft, l.traits.MaxTTL)
 	}
 	if l.life.Err() != nil && l.traits.Ends != EndsProcess { // the store is closed, and the lock ends soon
 		a.Claim.Err = errLeft
@@ -161,8 +162,7 @@ func (f *freeing) landed(c *driver.Claim) {
 		f.gone = true
 	case c.State == driver.Granted && c.Keep > 0:
 		left := cmp.Or(c.Left, c.Keep)
-		capped := c.Keep == l.traits.MaxTTL && h.keepUntil().Left(c.Sent) > c.Keep
-		f.freed, f.kept = true, left >= c.Keep && !capped
+		f.freed, f.kept = true, min(left, c.Keep) >= c.MinHoldLeft
 		again = h.keepUntil().Left(driver.Now())
 		if !f.kept {
 			again = left / 3

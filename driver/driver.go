@@ -122,6 +122,9 @@ type Claim struct {
 	// called again in time. Keep is at most MaxTTL: for a longer MinHold, Free is repeated too.
 	Keep time.Duration
 
+	// MinHoldLeft is Keep without that limit, for a store that shows it to others.
+	MinHoldLeft time.Duration
+
 	// Lost is set with Take. The store may call it when it learns by itself that the lock
 	// is gone, with ErrTaken or ErrSessionEnded. It may call it from any goroutine, more
 	// than once, and before the Take that got the lock has returned. Lost does not block.

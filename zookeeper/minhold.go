@@ -27,7 +27,7 @@ func (n node) isReleased() bool { return strings.HasPrefix(n.data, releaseMark) 
 // keep answers a Free with Keep: it marks the node as released, and renews the session.
 func (p *place) keep(ctx context.Context, c *driver.Claim) {
 	p.s.keepUntil(p, driver.Now().Add(c.Keep))
-	if err := p.markReleased(ctx, c.Keep); err != nil && !p.s.gone() {
+	if err := p.markReleased(ctx, max(c.Keep, c.MinHoldLeft)); err != nil && !p.s.gone() {
 		c.Err = mapped(err, p.node)
 		return
 	}
