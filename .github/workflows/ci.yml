@@ -18,6 +18,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with: {fetch-depth: 0} # scripts/compat builds the releases from the history
       - uses: actions/setup-go@v5
         with: {go-version-file: go.mod}
       # As root, so that it installs what it needs.
@@ -34,7 +35,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with: {go-version-file: go.mod}
-      - run: go test ./...
+      - run: go test ./... ./cmd/interlock ./internal/sim ./internal/torture
 
   lint:
     runs-on: ubuntu-latest

@@ -1,0 +1,84 @@
+//go:build compat
+
+package compat
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A build is ./peer, compiled against a version.
+type build struct {
+	version
+	program string
+}
+
+// buildPeer uses the race detector, as make test does, to share its build cache.
+func buildPeer(t *testing.T, v version) build {
+	dir := newConsumer(t, v)
+	must(t, os.CopyFS(dir, os.DirFS("peer")))
+	run(t, dir, "go", "build", "-mod=mod", "-race", "-ldflags=-w", "-tags="+strings.Join(v.tags, ","), "-o", "peer")
+	return build{v, filepath.Join(dir, "peer")}
+}
+
+// A peer is a running build.
+type peer struct {
+	version
+	process *os.Process
+	in      io.Writer
+	out     *bufio.Reader
+}
+
+// start runs the build until the test ends, and sends it a first command.
+func (b build) start(t *testing.T, words ...string) *peer {
+	cmd := exec.CommandContext(t.Context(), b.program)
+	cmd.Stderr = t.Output()
+	in, err := cmd.StdinPipe()
+	must(t, err)
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	t.Cleanup(func() { cmd.Wait() })
+	p := &peer{b.version, cmd.Process, in, bufio.NewReader(out)}
+	must(t, p.do(words...))
+	return p
+}
+
+func (b build) open(t *testing.T, url string) *peer { return b.start(t, "open", url, b.name) }
+
+// call sends a command, checks the first word of the reply, and returns the rest.
+func (p *peer) call(want string, words ...string) (string, error) {
+	defer time.AfterFunc(time.Minute, func() { p.process.Kill() }).Stop()
+	request := strings.Join(words, " ")
+	fmt.Fprintln(p.in, request)
+	line, err := p.out.ReadString('\n')
+	if err != nil {
+		return "", fmt.Errorf("%s: %s: no reply: %w", p.name, request, err)
+	}
+	status, result, _ := strings.Cut(strings.TrimSpace(line), " ")
+	if status != want {
+		return "", fmt.Errorf("%s: %s: want %s, got %s %s", p.name, request, want, status, result)
+	}
+	return result, nil
+}
+
+func (p *peer) do(words ...string) error {
+	_, err := p.call("ok", words...)
+	return err
+}
+
+func (p *peer) acquire(name string) (token int64, err error) {
+	result, err := p.call("ok", "acquire", name)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseInt(result, 10, 64)
+}
