@@ -35,8 +35,8 @@ func checkExclusion(holder, other *peer, options ...string) error {
 		return fmt.Errorf("exclusion while %s holds %v: %w", holder.name, options, err)
 	}
 	// A release cannot parse labels in a later format, and some stores keep none.
-	if other.name == "today" && owner != "" && owner != holder.name {
-		return fmt.Errorf("today reads the owner %q as %q", holder.name, owner)
+	if other.name == "today" && owner != "" && owner != holder.owner() {
+		return fmt.Errorf("today reads the owner %q as %q", holder.owner(), owner)
 	}
 	return holder.do("release")
 }
@@ -118,7 +118,7 @@ func checkContention(tokens bool, peers ...*peer) error {
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			for n := 0; n < 25 && errs[i] == nil; n++ {
+			for n := 0; n < 40 && errs[i] == nil; n++ {
 				errs[i] = turn(p)
 			}
 		})

@@ -12,6 +12,9 @@ import (
 	"text/tabwriter"
 	"time"
 
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/fence/redisfence"
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
@@ -38,8 +41,8 @@ var rows = []row{
 	{"fence.MySQL", func(t *testing.T) string { return testserver.NeedMariaDB(t).DSN() }, fence("mysql")},
 	{"fence.SQLite", sqliteFile, fence("sqlite")},
 	{"pgxfence", postgresURL, fence("pgxfence")},
-	{"redisfence", redisAddr, fence("redisfence")},
-	{"redisfence-cluster", clusterAddrs, fence("redisfence")},
+	{"redisfence", redisAddr, redisFence},
+	{"redisfence-cluster", clusterAddrs, redisFence},
 	{"etcdfence", etcdAddr, fence("etcdfence")},
 	{"httpfence", sqliteFile, httpFence},
 }
@@ -92,11 +95,35 @@ func store(tokens bool, options ...string) func(*testing.T, string, build, build
 func fence(kind string) func(*testing.T, string, build, build) string {
 	return func(t *testing.T, address string, old, current build) string {
 		a, b := old.start(t, "fence", kind, address), current.start(t, "fence", kind, address)
-		for _, hashTag := range []string{"", "{tag}"} {
-			must(t, errors.Join(checkFence(a, b, hashTag+newName()), checkFence(b, a, hashTag+newName())))
-		}
+		must(t, errors.Join(checkFence(a, b, newName()), checkFence(b, a, newName())))
 		return "ok"
 	}
+}
+
+// redisFence also checks the upgrade step for a release that keeps the token under the resource's own name.
+func redisFence(t *testing.T, addrs string, old, current build) string {
+	client := goredis.NewUniversalClient(&goredis.UniversalOptions{Addrs: strings.Split(addrs, ",")})
+	defer client.Close()
+	cell := "ok"
+	a, b := old.start(t, "fence", "redisfence", addrs), current.start(t, "fence", "redisfence", addrs)
+	for range 2 {
+		for _, resource := range []string{newName(), "{tag}" + newName()} {
+			must(t, checkFence(a, b, resource+":fence"))
+			if old.lacks("fenceprefix") {
+				must(t, redisfence.Adopt(t.Context(), client, resource))
+				cell = "ok, with :fence or Adopt"
+			}
+			must(t, checkFence(a, b, resource))
+		}
+		a, b = b, a
+	}
+
+	// Today's writes respect the release's token without any step.
+	resource := newName()
+	must(t, old.start(t, "fence", "redisfence.Set", addrs).do("raise", resource, "100"))
+	_, err := current.start(t, "fence", "redisfence.Set", addrs).call("stale", "raise", resource, "5")
+	must(t, err)
+	return cell
 }
 
 func httpFence(t *testing.T, database string, old, current build) string {

@@ -52,7 +52,10 @@ func (b build) start(t *testing.T, words ...string) *peer {
 	return p
 }
 
-func (b build) open(t *testing.T, url string) *peer { return b.start(t, "open", url, b.name) }
+func (b build) open(t *testing.T, url string) *peer { return b.start(t, "open", url, b.owner()) }
+
+// owner has a space, which the stored formats also use as a separator.
+func (v version) owner() string { return "host of " + v.name }
 
 // call sends a command, checks the first word of the reply, and returns the rest.
 func (p *peer) call(want string, words ...string) (string, error) {

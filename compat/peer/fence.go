@@ -29,7 +29,12 @@ type raiseFunc = httpfence.RaiserFunc
 func openFence(ctx context.Context, kind, address string) (raiseFunc, error) {
 	switch kind {
 	case "redisfence":
-		return bind[goredis.Scripter](redisfence.Raise, goredis.NewUniversalClient(&goredis.UniversalOptions{Addrs: strings.Split(address, ",")})), nil
+		return bind(redisfence.Raise, redisClient(address)), nil
+	case "redisfence.Set":
+		client := redisClient(address)
+		return func(ctx context.Context, resource string, token lock.Token) error {
+			return redisfence.Set(ctx, client, resource, token, "{"+resource+"}:stock", "sold")
+		}, nil
 	case "etcdfence":
 		client, err := clientv3.NewFromURL(address)
 		return bind(etcdfence.Raise, client), err
@@ -46,6 +51,10 @@ func openFence(ctx context.Context, kind, address string) (raiseFunc, error) {
 	}
 	dialect := map[string]fence.SQL{"pgx": fence.Postgres, "mysql": fence.MySQL, "sqlite": fence.SQLite}[kind]
 	return bind(dialect.Raise, db), dialect.Migrate(ctx, db)
+}
+
+func redisClient(addrs string) goredis.Scripter {
+	return goredis.NewUniversalClient(&goredis.UniversalOptions{Addrs: strings.Split(addrs, ",")})
 }
 
 func bind[Client any](raise func(context.Context, Client, string, lock.Token) error, client Client) raiseFunc {

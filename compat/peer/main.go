@@ -57,7 +57,7 @@ func (p *peer) do(verb string, args []string) (result string, err error) {
 	defer cancel()
 	switch verb {
 	case "open": // URL OWNER
-		p.locker, err = lock.Open(ctx, args[0], lock.Owner(args[1]))
+		p.locker, err = lock.Open(ctx, args[0], lock.Owner(strings.Join(args[1:], " ")))
 	case "try": // NAME [OPTION]
 		return p.take(ctx, p.locker.TryAcquire, args)
 	case "acquire": // NAME [OPTION]

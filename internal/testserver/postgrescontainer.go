@@ -28,8 +28,8 @@ func postgresImage() string {
 }
 
 func startPostgresContainer(ctx context.Context, o PostgresOptions) (_ *Postgres, err error) {
-	if o.StandbyOf != nil {
-		return nil, unavailable("a standby is given in the process way only")
+	if o.StandbyOf != nil || o.TLS {
+		return nil, unavailable("a standby and TLS are given in the process way only")
 	}
 	image := postgresImage()
 	if err := needImage(ctx, image); err != nil {
