@@ -31,6 +31,10 @@ type client struct {
 	over   chan struct{} // closed when why is set
 	closed atomic.Bool   // the servers have confirmed the end of the session
 
+	// xid numbers the requests of all connections. A server matches a committed write to its
+	// request by session and number, also if the write came over an earlier connection.
+	xid atomic.Int32
+
 	mu       sync.Mutex
 	changed  chan struct{} // closed, and replaced, when anything below changes
 	timeout  time.Duration // of the session: as requested, then as the servers set it

@@ -32,7 +32,7 @@ func (c *client) dial(ctx context.Context, server endpoint, limit time.Duration)
 		config = config.Clone()
 		config.ServerName, _, _ = net.SplitHostPort(server.name)
 	}
-	shaking, done := context.WithTimeout(ctx, max(limit, c.patience(0)))
+	shaking, done := context.WithTimeout(ctx, c.st.tlsTimeout(max(limit, c.patience(0))))
 	defer done()
 	secured := tls.Client(conn, config)
 	shaken := make(chan error, 1)
@@ -45,8 +45,19 @@ func (c *client) dial(ctx context.Context, server endpoint, limit time.Duration)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+	c.st.tlsPace.took(time.Since(began))
 	return secured, nil
 }
+
+// tlsTimeout returns the timeout of a TLS handshake, which takes longer than a request.
+func (st *store) tlsTimeout(limit time.Duration) time.Duration {
+	if len(st.resolver.endpoints()) == 1 { // there is no other server to try
+		return patience
+	}
+	return min(max(limit, 2*time.Duration(st.tlsPace.Load())), patience)
+}
+
+var errExpiredAtOnce = fmt.Errorf("the server was busy until the session had ended: %w", os.ErrDeadlineExceeded)
 
 // greeting is a server's first answer on a connection.
 type greeting struct {
@@ -106,6 +117,8 @@ func (c *client) greet(conn net.Conn, server endpoint, limit time.Duration) (*li
 		}
 	case id != 0 && g.id == 0:
 		err = zk.ErrSessionExpired
+	case id == 0 && g.id == 0:
+		err = errExpiredAtOnce
 	case g.id != id || id == 0:
 		err = errNonsense
 	case g.timeout < timeout:
@@ -135,10 +148,10 @@ func readGreeting(conn net.Conn) (g greeting) {
 	if err != nil {
 		return greeting{err: err}
 	}
-	// Instead of a greeting, a server may answer that the session has expired, as to a
-	// request.
-	if header := (&answer{p: a.p}); len(a.p) == 16 && header.take(12) != nil && errors.Is(codeError(header.int()), zk.ErrSessionExpired) {
-		return greeting{err: fmt.Errorf("the server was busy until the session had ended: %w", os.ErrDeadlineExceeded)}
+	// Instead of a greeting, a server may send the header of a reply if the session has
+	// expired meanwhile.
+	if len(a.p) == 16 {
+		return greeting{err: errExpiredAtOnce}
 	}
 	a.int() // the version
 	g.timeout = time.Duration(a.int()) * time.Millisecond

@@ -22,8 +22,27 @@ func TestTLSCallbackHangsOnce(t *testing.T) {
 		}
 		return nil
 	}
-	l := lockerOn(t, z.Addrs(), Options{Tick: z.Tick, TLS: config})
+	l := lockerOn(t, z.Addrs(), Options{Tick: z.Tick, TLS: config, User: "user", Password: "secret"})
 	hang.Store(true)
 	_, err = l.Acquire(t.Context(), "n", lock.MaxWait(30*time.Second))
 	must(t, err)
+}
+
+func TestRequestNumbersContinueAfterAReconnect(t *testing.T) {
+	t.Parallel()
+	var last atomic.Int32
+	addr := liar(t, func() []byte { return proper }, func(xid, op int32) []byte {
+		if op == opSync && last.Swap(xid) >= xid {
+			t.Errorf("the session repeats the request number %d", xid)
+		}
+		return nil
+	})
+	st := storeOn(t, []string{addr}, Options{Tick: 200 * time.Millisecond})
+	s := sessionOf(t, st, 4*time.Second)
+	for range 3 {
+		within(t, waitLimit, "an answer", func() bool { return s.catchUp(t.Context(), "/") == nil })
+		if l, _ := s.now(); l != nil {
+			l.fail(errBroken)
+		}
+	}
 }

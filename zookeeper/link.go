@@ -24,7 +24,6 @@ type link struct {
 	mu       sync.Mutex
 	err      error // why it is broken
 	out      []byte
-	xid      int32
 	calls    []*call              // unanswered requests, the oldest first
 	pinged   driver.Instant       // when the oldest unanswered ping was sent; zero if there is none
 	answered bool                 // whether any request was answered
@@ -116,8 +115,7 @@ func (l *link) send(op int32, body packet, n *notice) *call {
 
 // enqueue adds a request to those to be written. l.mu is held.
 func (l *link) enqueue(c *call, op int32, body packet) {
-	l.xid = (l.xid + 1) & 0x7fffffff
-	c.xid, c.op = l.xid, op
+	c.xid, c.op = l.c.xid.Add(1)&0x7fffffff, op
 	l.calls = append(l.calls, c)
 	l.out = append(l.out, append(packet{}.int(c.xid, op), body...).frame()...)
 	select {

@@ -18,6 +18,7 @@ type store struct {
 	pool        *sessionPool  // the first of pools, and usually the only one
 	lastTTL     atomic.Int64  // of the latest session for locks
 	pace        pace
+	tlsPace     pace            // of TLS handshakes, with the user's callbacks
 	bg          behind.Group    // connections, and sessions that are ending
 	life        context.Context // of everything in bg
 	stop        context.CancelFunc
