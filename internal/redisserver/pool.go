@@ -24,7 +24,9 @@ const (
 	slowConnect = time.Second
 	// connectTimeout bounds the look-up, dial and login of a connection.
 	connectTimeout = 30 * time.Second
-	// redialDelay is the pause after a failed attempt to connect.
+	// After maxFailures failed attempts to connect in a row, requests fail at once for
+	// redialDelay after each further one.
+	maxFailures = 8
 	redialDelay = 100 * time.Millisecond
 )
 
@@ -57,6 +59,7 @@ type Pool struct {
 	slow       bool          // the last connection took longer than slowConnect
 	err        error         // of the last attempt to connect
 	failed     time.Time     // when that attempt failed
+	failures   int           // how many have failed in a row
 	timer      *time.Timer   // calls refresh; nil while the Pool is unused
 }
 
@@ -197,7 +200,7 @@ func (p *Pool) get(ctx context.Context) (*conn, error) {
 			if p.busy == 0 {
 				return nil, own.err
 			}
-		case p.err != nil && !timedOut(p.err) && time.Since(p.failed) < redialDelay:
+		case p.failures >= maxFailures && !timedOut(p.err) && time.Since(p.failed) < redialDelay:
 			if p.busy == 0 {
 				return nil, p.err
 			}
@@ -280,8 +283,9 @@ func (p *Pool) startConnect(replace bool) *attempt {
 			p.connecting--
 		}
 		a.pending, a.err, p.err, p.failed = false, err, err, time.Now()
+		p.failures++
 		if err == nil {
-			c.serial, p.slow = serial, time.Since(began) > slowConnect
+			c.serial, p.slow, p.failures = serial, time.Since(began) > slowConnect, 0
 			p.idle = append(p.idle, c)
 			if replace {
 				p.oldest = max(p.oldest, serial)
