@@ -38,6 +38,7 @@ func infoNumber(t *testing.T, admin *goredis.Client, field string) int {
 }
 
 func TestWrappedClusterWithoutInfo(t *testing.T) {
+	t.Parallel()
 	c := testserver.NeedRedisCluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -114,6 +115,7 @@ func TestUnusableClients(t *testing.T) {
 }
 
 func TestBlockedApplicationPool(t *testing.T) {
+	t.Parallel()
 	sentinels, cluster := testserver.NeedRedisSentinels(t, 0, 1), testserver.NeedRedisCluster(t, 3)
 	addr := sentinels.Master.Addr()
 	for name, client := range map[string]goredis.UniversalClient{

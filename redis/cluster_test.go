@@ -30,6 +30,7 @@ func clusterURL(c *testserver.RedisCluster, query string) string {
 }
 
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	c := testserver.NeedRedisCluster(t, 3)
 	ctx := t.Context()
 	admin := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: c.Addrs()})
@@ -226,6 +227,7 @@ func TestCluster(t *testing.T) {
 
 // When a node has died, the Locker soon finds the one that has its slots now.
 func TestClusterFailover(t *testing.T) {
+	t.Parallel()
 	c := testserver.NeedRedisCluster(t, 3)
 	ctx, s := t.Context(), openStore(t, clusterURL(c, ""))
 	name, slot := "", slots

@@ -15,33 +15,27 @@ import (
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
-func TestConformance(t *testing.T) {
-	for _, mode := range []struct {
-		name, params string
-		args         []string // of the server
-		open         func(context.Context, string, ...lock.SetupOption) (lock.Locker, error)
-		without      []string
-	}{
-		{"plain", "", nil, nil, nil},
-		{"counter", "?fencing=counter", []string{"--appendonly", "yes", "--appendfsync", "always"}, nil, []string{"Pause"}}, // a server that hangs is plain's
-		{"client", "", nil, onUsersClient, []string{"URL"}},
-	} {
-		t.Run(mode.name, func(t *testing.T) {
-			conformance.Run(t, conformance.Subject{
-				Open:    mode.open,
-				Without: mode.without,
-				Start: func(context.Context) (*conformance.Server, error) {
-					return startForConformance(t, mode.params, mode.args), nil
-				},
-				SmallestPool: func(url string) string {
-					if strings.Contains(url, "?") {
-						return url + "&pool_size=1"
-					}
-					return url + "?pool_size=1"
-				},
-			})
-		})
+func TestConformance(t *testing.T) { runConformance(t, conformance.Subject{}, "") }
+
+func TestConformanceCounter_Long(t *testing.T) {
+	runConformance(t, conformance.Subject{Without: []string{"Pause"}}, "?fencing=counter", "--appendonly", "yes", "--appendfsync", "always")
+}
+
+func TestConformanceClient_Long(t *testing.T) {
+	runConformance(t, conformance.Subject{Open: onUsersClient, Without: []string{"URL"}}, "")
+}
+
+func runConformance(t *testing.T, s conformance.Subject, params string, serverArgs ...string) {
+	s.Start = func(context.Context) (*conformance.Server, error) {
+		return startForConformance(t, params, serverArgs), nil
 	}
+	s.SmallestPool = func(url string) string {
+		if strings.Contains(url, "?") {
+			return url + "&pool_size=1"
+		}
+		return url + "?pool_size=1"
+	}
+	conformance.Run(t, s)
 }
 
 // onUsersClient opens a Locker on a client with go-redis' own settings, which

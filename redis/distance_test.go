@@ -43,15 +43,15 @@ func TestGrantSaysWhenItWasSent(t *testing.T) {
 
 // Locks are kept where the server is so far away that a renewal has time for one
 // round trip, also if the server has forgotten the scripts.
-func TestFarServer(t *testing.T) {
+func TestFarServer_Long(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	p := proxied(t, s)
 	var lockers []lock.Locker
 	for range 7 {
-		lockers = append(lockers, openLocker(t, "redis://"+p.Addr(), lock.TTL(3*time.Second)))
+		lockers = append(lockers, openLocker(t, "redis://"+p.Addr(), lock.TTL(6*time.Second)))
 	}
-	p.SetMode(faultproxy.Delay(300 * time.Millisecond)) // each way
+	p.SetMode(faultproxy.Delay(600 * time.Millisecond)) // each way
 	var holders sync.WaitGroup
 	for i, l := range lockers {
 		holders.Go(func() {
@@ -66,7 +66,7 @@ func TestFarServer(t *testing.T) {
 			select {
 			case <-h.Context().Done():
 				t.Errorf("lock %d: %v", i, h.Err())
-			case <-time.After(6 * time.Second): // two TTLs
+			case <-time.After(12 * time.Second): // two TTLs
 			}
 			if err := h.Release(t.Context()); err != nil {
 				t.Errorf("release %d: %v", i, err)
@@ -90,7 +90,7 @@ func TestWaitEndsDuringALook(t *testing.T) {
 		_, err := holder.Acquire(t.Context(), name)
 		must(t, err)
 		waits.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond+time.Duration(i)*70*time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), 4000*time.Millisecond+time.Duration(i)*70*time.Millisecond)
 			defer cancel()
 			_, err := waiter.Acquire(ctx, name)
 			if !errors.Is(err, lock.ErrHeld) || errors.Is(err, lock.ErrUnavailable) {

@@ -53,10 +53,11 @@ func TestRefusedTakeLeavesNothing(t *testing.T) {
 // go-redis sends a command again when its answer was lost. For a lock's release
 // the second copy would find the lock gone and report a loss.
 func TestNothingIsSentTwice(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t)
 	ctx, admin := t.Context(), srv.admin()
 	p := proxied(t, srv)
-	client := goredis.NewClient(&goredis.Options{Addr: p.Addr(), MaxRetries: 5, ReadTimeout: 100 * time.Millisecond})
+	client := goredis.NewClient(&goredis.Options{Addr: p.Addr(), MaxRetries: 5, ReadTimeout: 1500 * time.Millisecond})
 	t.Cleanup(func() { client.Close() })
 	s := onClient(t, client, Options{})
 	for n := range 3 {

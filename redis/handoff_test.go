@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -211,5 +213,35 @@ func TestReadersBesideASlotHolder(t *testing.T) {
 	}
 	if _, err := l.TryAcquire(ctx, "n", lock.Slots(3)); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("one of three slots beside three readers: %v", err)
+	}
+}
+
+func TestManyJobsOnASemaphore_Long(t *testing.T) {
+	srv := startServer(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	var running atomic.Int32
+	var jobs sync.WaitGroup
+	for range 4 {
+		l := openLocker(t, srv.url(""))
+		for range 750 {
+			jobs.Go(func() {
+				h, err := l.Acquire(ctx, "n", lock.Slots(10))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				n := running.Add(1)
+				time.Sleep(5 * time.Millisecond)
+				running.Add(-1)
+				if err := h.Release(ctx); err != nil || n > 10 {
+					t.Errorf("%d holders of 10 slots, %v", n, err)
+				}
+			})
+		}
+	}
+	jobs.Wait()
+	if n, _ := strconv.Atoi(calls(t, srv.admin(), "evalsha")); n > 5*3000 {
+		t.Errorf("%d scripts for 3,000 jobs", n)
 	}
 }

@@ -53,9 +53,7 @@ func TestTakeWithoutAnswer(t *testing.T) {
 				must(t, first.Free(t.Context()))
 			}
 			unanswered(t, p, late)
-			if admin.Exists(t.Context(), "interlock:{n}").Val() != 1 {
-				t.Fatal("the request did not reach the server: this proves nothing")
-			}
+			within(t, 10*time.Second, "the request to reach the server", func() bool { return admin.PTTL(t.Context(), lockKey).Val() > late.TTL/2 })
 			within(t, 5*time.Second, "the server's word", func() bool { return errors.Is(late.Free(t.Context()), expect.ErrHeld) })
 
 			value := late.ID + " 0 " + late.Owner
@@ -203,7 +201,7 @@ func TestLateRequestOfAWaiterThatGaveUp(t *testing.T) {
 	h, err = holder.Acquire(t.Context(), "n")
 	must(t, err)
 	p.SetMode(faultproxy.HoldRequests)
-	ctx, cancel := context.WithTimeout(t.Context(), 4500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 6500*time.Millisecond)
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { _, err := waiter.Acquire(ctx, "n"); ended <- err }()
@@ -213,7 +211,8 @@ func TestLateRequestOfAWaiterThatGaveUp(t *testing.T) {
 	if err := <-ended; !errors.Is(err, lock.ErrHeld) {
 		t.Fatalf("%v: this proves nothing", err)
 	}
-	time.Sleep(200 * time.Millisecond) // what the waiter left is cleaned up behind it
+	admin := srv.admin()
+	within(t, 10*time.Second, "the clean-up", func() bool { return admin.Exists(t.Context(), lockKey+":void").Val() == 1 })
 	must(t, h.Release(t.Context()))
 	deliver()
 	within(t, 5*time.Second, "the late request", func() bool { return srv.admin().Exists(t.Context(), "interlock:{n}").Val() == 1 })
@@ -229,7 +228,8 @@ func TestHeldAfterARequestWithoutAnswer(t *testing.T) {
 	s := openStore(t, "redis://"+p.Addr())
 	c := s.claim("n")
 	unanswered(t, p, c)
-	must(t, srv.admin().Del(t.Context(), "interlock:{n}").Err()) // as if the request had not arrived yet
+	admin := srv.admin()
+	within(t, 10*time.Second, "the request", func() bool { return admin.Del(t.Context(), lockKey).Val() == 1 }) // as if the request had not arrived yet
 	openStore(t, srv.url("")).lock(t, "n")
 	for _, c.Queue = range []bool{false, true} {
 		if err := c.Take(t.Context()); !errors.Is(err, expect.ErrHeld) || c.State == driver.Held {

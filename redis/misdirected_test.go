@@ -13,6 +13,7 @@ import (
 // An address that leads to something else is an error at the opening that says
 // what is there and what to write.
 func TestMisdirected(t *testing.T) {
+	t.Parallel()
 	s := testserver.NeedRedisSentinels(t, 1, 1)
 	sentinel := s.Addrs()[0]
 	tls := testserver.NeedRedis(t, testserver.RedisOptions{TLS: true})

@@ -126,6 +126,7 @@ func TestDeadServerHoldsNothing(t *testing.T) {
 // The waiter sleeps until the holder's time would have ended, unless it is told
 // that it ends sooner.
 func TestWaiterHearsOfAShortenedHold(t *testing.T) {
+	t.Parallel()
 	s := startServer(t)
 	holder, err := lock.Open(t.Context(), s.URL())
 	must(t, err)

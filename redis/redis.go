@@ -26,7 +26,7 @@
 //   - after a failover to a replica that did not have it yet. With replicas=n that is rare,
 //     not impossible;
 //   - while a master that was replaced still answers its holder, as in a network that is cut
-//     in two;
+//     in two, or for 15 s after its host name has moved;
 //   - after a restart of a server that does not write each change to disk (appendfsync
 //     always does);
 //   - when the server's wall clock jumps forward, which ends times to live early;
@@ -75,6 +75,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -166,6 +167,9 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	}
 	if err := o.check(); err != nil {
 		return nil, err
+	}
+	if _, ok := client.(*goredis.AutoPipeliner); ok { // the Locker batches by itself
+		client = cmp.Or(redisserver.Unwrap(client), client)
 	}
 	s := &store{
 		client: client, prefix: o.Prefix, channels: o.Prefix + "wake:",

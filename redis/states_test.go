@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -394,12 +395,17 @@ func TestOpenNowhere(t *testing.T) {
 	must(t, err)
 	addr := l.Addr().String()
 	l.Close()
-	began := time.Now()
 	_, err = expect.Open(t.Context(), "redis://u:S3CR3T@"+addr)
 	if !errors.Is(err, driver.ErrUnavailable) || !strings.Contains(err.Error(), addr) || strings.Contains(err.Error(), "S3CR3T") {
 		t.Errorf("refused: %v", err)
 	}
-	if d := time.Since(began); d > 200*time.Millisecond {
-		t.Errorf("a refused dial took %v: it was tried again", d)
+	var dials atomic.Int32
+	client := goredis.NewClient(&goredis.Options{Addr: addr, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		dials.Add(1)
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}})
+	defer client.Close()
+	if _, err := New(t.Context(), client, Options{}); !errors.Is(err, driver.ErrUnavailable) || dials.Load() != 1 {
+		t.Errorf("a refused dial was tried %d times: %v", dials.Load(), err)
 	}
 }

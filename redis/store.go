@@ -41,7 +41,7 @@ func (s *store) Traits() driver.Traits {
 	t := driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "redis", Ends: driver.EndsClock, Extend: true, Shared: true, Slots: true,
 		MinTTL: 100 * time.Millisecond, MaxTTL: 30 * 24 * time.Hour,
-	}, Slack: 2 * time.Millisecond, Batch: 128, Calls: 4, Prompt: s.pool != nil && s.pool.Prompt()}
+	}, Slack: 2 * time.Millisecond, Batch: 128, Calls: 4, SameName: true, Prompt: s.pool != nil && s.pool.Prompt()}
 	if s.counters != nil {
 		t.Fencing = driver.FencingVolatile
 	}

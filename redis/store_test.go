@@ -15,7 +15,7 @@ func TestTakeRenewFree(t *testing.T) {
 	srv := startServer(t)
 	ctx, s, admin := t.Context(), openStore(t, srv.url("")), srv.admin()
 	c := s.claim("sku:42")
-	c.TTL = time.Second
+	c.TTL = 20 * time.Second
 	must(t, c.Take(ctx))
 	if v := admin.Get(ctx, "interlock:{sku:42}").Val(); v != c.ID+" 0 owner of sku:42" || c.Token != 0 {
 		t.Errorf("the lock's key holds %q, token %d", v, c.Token)
@@ -25,7 +25,7 @@ func TestTakeRenewFree(t *testing.T) {
 	}
 	for range 2 { // the second time the store expects it
 		other := s.claim("sku:42")
-		if err := other.Take(ctx); other.State != driver.Held || other.Holder != c.Owner || other.Left < 500*time.Millisecond || other.Left > time.Second {
+		if err := other.Take(ctx); other.State != driver.Held || other.Holder != c.Owner || other.Left < c.TTL/2 || other.Left > c.TTL {
 			t.Errorf("another's: %+v, %v", other.Answer, err)
 		}
 	}
@@ -53,7 +53,7 @@ func TestNothingLateCutsALock(t *testing.T) {
 	for _, params := range []string{"", "?fencing=counter"} {
 		s := openStore(t, srv.url(params))
 		c := s.claim("late" + params)
-		c.TTL = time.Second
+		c.TTL = 20 * time.Second
 		must(t, c.Take(t.Context()))
 		token := c.Token
 		c.TTL = time.Minute
@@ -78,8 +78,9 @@ func TestHandOff(t *testing.T) {
 	if err := c2.Take(ctx); c2.State != driver.Queued { // it keeps its place
 		t.Fatal(err)
 	}
+	released, offer := time.Now(), offerOf(&c2.Claim.Claim)
 	must(t, c1.Free(ctx))
-	if left := admin.PTTL(ctx, "interlock:{n}").Val(); left > offerOf(&c2.Claim.Claim) || left <= 0 {
+	if left := admin.PTTL(ctx, "interlock:{n}").Val(); left > offer || left < offer-time.Since(released)-5*time.Millisecond {
 		t.Errorf("the offer has %v left", left)
 	}
 	c2.takeOver(t)

@@ -240,7 +240,7 @@ func TestOpenObeysCtx(t *testing.T) {
 		time.AfterFunc(50*time.Millisecond, cancel)
 		began := time.Now()
 		err := open(ctx)
-		if !errors.Is(err, lock.ErrUnavailable) || !errors.Is(err, context.Canceled) || time.Since(began) > time.Second {
+		if !errors.Is(err, lock.ErrUnavailable) || !errors.Is(err, context.Canceled) || time.Since(began) > dialTimeout {
 			t.Errorf("%s: %v after %v", what, err, time.Since(began))
 		}
 		cancel()
