@@ -96,7 +96,7 @@ func (st *store) endpoints() []string {
 }
 
 func (st *store) status(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
 	return st.client.Status(ctx, endpoint)
 }

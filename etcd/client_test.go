@@ -56,7 +56,10 @@ func TestInterceptorHangsInOneKeepAlive(t *testing.T) {
 			}
 		}}
 	}))
-	h := acquire(t, lockerOn(t, c), "n")
+	l := lockerOn(t, c)
+	h, other := acquire(t, l, "n"), acquire(t, l, "under another lease", lock.TTL(time.Minute))
+	go other.Confirm(t.Context())
+	within(t, 20*time.Second, "the interceptor hangs", hung.Load)
 	within(t, 20*time.Second, "a renewal", func() bool { return h.Confirm(t.Context()) == nil })
 }
 
