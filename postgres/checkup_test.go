@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/interlock-go/lock"
 )
@@ -48,4 +49,19 @@ func TestURLWithoutDatabaseWarns(t *testing.T) {
 			t.Errorf("with the path %q the log has %q", path, log.String())
 		}
 	}
+}
+
+func TestBreakEndsMinHold(t *testing.T) {
+	t.Parallel()
+	s := databaseFor(t)
+	operator := openURL(t, s.URL())
+	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n", lock.MinHold(time.Minute), lock.TTL(6*time.Second))
+	must(t, err)
+	must(t, h.Release(t.Context()))
+	entries, err := lock.Inspect(t.Context(), operator, "n")
+	if err != nil || len(entries) != 1 {
+		t.Fatalf("a lock that MinHold keeps: %v, %v", entries, err)
+	}
+	must(t, lock.Break(t.Context(), operator, entries[0]))
+	next(t, "the lock", acquireInBackground(t, operator, "n"))
 }

@@ -17,9 +17,10 @@
 //
 // # How it waits
 //
-// A waiter blocks in the server's own queue, on a separate session, of which a Locker has
-// at most eight. The first in line keeps its place, so that readers cannot keep a writer
-// out. The others queue again all the time, so FIFO is not promised.
+// A waiter blocks in the server's own queue, on a session that has no locks. A Locker that
+// only waits for one name has one connection; beyond [Options.MaxWaiters] names, waiters poll.
+// The first in line keeps its place, so that readers cannot keep a writer out. The others
+// queue again from time to time, so FIFO is not promised.
 //
 // # What breaks it
 //
@@ -41,6 +42,7 @@
 //	postgres://user:password@h1:5432,h2:5432/database
 //
 //	lock_prefix=interlock     see Options.Prefix
+//	lock_max_waiters=8        see Options.MaxWaiters; 0 for none
 //	sslmode= sslrootcert= sslcert= sslkey= sslpassword= sslsni= sslnegotiation=
 //	channel_binding= require_auth= connect_timeout=
 //	application_name= target_session_attrs= passfile= service= servicefile=

@@ -105,6 +105,9 @@ func TestSecondFreeFreesNothingElse(t *testing.T) {
 	p, url := via(t, s)
 	admin, st := poolOf(t, s.URL()), storeOn(t, url, Options{})
 	other, first, second := expect.Take(t, st, "other"), expect.Take(t, st, "n"), expect.NewClaim(st, "n")
+	on := first.Data.(*hold).s
+	on.abandon() // no ping may get in the way of the free
+	must(t, on.confirm(t.Context()))
 	p.SetMode(faultproxy.HoldReplies)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()

@@ -72,20 +72,21 @@ type history struct {
 	looked bool
 	signs  []int64        // of the holders at the last look
 	ended  driver.Instant // when one of their sessions was found to have ended
+	shared bool           // they were readers
 	rivals bool           // others block for the lock without taking the queue's lock
 }
 
 // update records a new look at the lock. A writer that has got the lock since has observed
-// the lock delay itself, as has any new holder if the waiter was queued behind others.
+// the lock delay itself. So has a reader that followed a writer, if it was queued before us.
 func (h *history) update(t lockTable, key int64, behind bool) lockState {
 	state := t.locks[key]
 	ended := slices.ContainsFunc(h.signs, func(sign int64) bool { return !t.alive[sign] })
 	// A session that is ending has lost its sign, but may still have the lock.
-	succeeded := len(state.signs) > 0 && (state.exclusive || behind)
+	succeeded := len(state.signs) > 0 && (state.exclusive || behind && !h.shared)
 	if ended && !succeeded {
 		h.ended = driver.Now()
 	}
-	h.looked, h.signs, h.rivals = true, state.signs, state.awaited
+	h.looked, h.signs, h.shared, h.rivals = true, state.signs, !state.exclusive, state.awaited
 	return state
 }
 

@@ -85,7 +85,7 @@ func (s *session) keep() {
 		s.retired = s.retired || silent
 		age, due := driver.Now().Sub(s.confirmed), min(s.ttl/3, maxPingInterval)
 		if s.riders > 0 {
-			due = s.tick() * 3 / 2
+			due = s.tick() * 21 / 20
 		}
 		s.mu.Unlock()
 		s.st.pool.expire(s)

@@ -17,7 +17,7 @@ import (
 
 // A pooler that shares server connections is detected whatever other clients do, and the
 // check leaves nothing on the shared connections.
-func TestSharingPoolerIsAlwaysFound(t *testing.T) {
+func TestSharingPoolerIsAlwaysFound_Long(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	for what, settings := range map[string][]string{
@@ -149,7 +149,7 @@ func silent(t testing.TB) string {
 
 // A server that accepts and stays silent leaves time for the others, however much
 // there is.
-func TestSilentServersBeforeTheRightOne(t *testing.T) {
+func TestSilentServersBeforeTheRightOne_Long(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	for what, c := range map[string]struct {
@@ -186,7 +186,7 @@ func TestSilentServersBeforeTheRightOne(t *testing.T) {
 }
 
 // connect_timeout counts, also above our own bound.
-func TestConnectTimeout(t *testing.T) {
+func TestConnectTimeout_Long(t *testing.T) {
 	t.Parallel()
 	p, url := via(t, databaseFor(t))
 	p.SetMode(faultproxy.HoldReplies)

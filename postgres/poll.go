@@ -84,7 +84,7 @@ func (w *waiter) shouldTry(seen *history, p *poll) bool {
 	switch {
 	case p.err != nil:
 		select {
-		case <-time.After(seen.delay()):
+		case <-time.After(max(seen.delay(), pollInterval)):
 		case <-w.st.life.Done():
 		}
 		return true

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -26,6 +27,9 @@ const (
 	waiterTimeout = 2 * time.Second
 	// maxTurn is how long the first in line keeps a session that other waiters want.
 	maxTurn = 3 * time.Second
+	// quickWait is the longest wait that counts as a quick hand-off. Such waiters do not queue
+	// again with the others, so with a whole requeuePeriod they could overtake them every time.
+	quickWait = requeuePeriod / 2
 	// quickFor is for how long after a quick hand-off waiters expect another.
 	quickFor = time.Second
 )
@@ -54,6 +58,7 @@ type attempt struct {
 	seen     *history
 	borrowed bool   // the session is shared, so the stay is short
 	first    bool   // the session has the queue's lock
+	looked   bool   // the last step ended with a look at the holder
 	answer   string // if the session has the lock: the value for [token]
 }
 
@@ -95,7 +100,7 @@ func (s *session) endWait() {
 func (a *attempt) block() error {
 	if a.borrowed {
 		err := a.step(timeout{limit: borrowSlice})
-		if err == nil && a.first {
+		if err == nil && a.first && a.seen.delay() == 0 {
 			err = a.step(timeout{limit: borrowSlice})
 		}
 		return err
@@ -119,7 +124,7 @@ func (a *attempt) block() error {
 			timedOut = timedOut || a.answer == "" && !(behind && a.first)
 		}
 	}
-	if a.answer != "" && !timedOut && isRecent(a.seen.began, requeuePeriod) {
+	if a.answer != "" && !timedOut && isRecent(a.seen.began, quickWait) {
 		ws.mu.Lock()
 		ws.quick = driver.Now()
 		ws.mu.Unlock()
@@ -128,6 +133,9 @@ func (a *attempt) block() error {
 }
 
 func (a *attempt) lookUp(behind bool) error {
+	if a.looked {
+		return nil
+	}
 	a.s.write(holders, array(a.key))
 	err := a.s.exec()
 	if err == nil {
@@ -138,9 +146,9 @@ func (a *attempt) lookUp(behind bool) error {
 
 // quickStep waits for both locks in one round trip, without a look at the holder.
 func (a *attempt) quickStep() error {
-	a.writeEnqueue(timeout{limit: requeuePeriod}, false)
+	a.writeEnqueue(timeout{limit: quickWait}, false)
 	a.writeTake(timeout{limit: slice}, false)
-	return a.exec(requeuePeriod + slice)
+	return a.exec(quickWait + slice)
 }
 
 // step waits for one slice.
@@ -150,6 +158,7 @@ func (a *attempt) step(t timeout) error {
 		a.writeTake(t, quiet)
 	} else {
 		a.writeEnqueue(t, quiet)
+		a.s.write(holdersAfter, array(a.key)) // at once, while the waiter before still has the lock
 	}
 	if t.limit > time.Second {
 		defer a.stopIfVacated()()
@@ -218,14 +227,20 @@ func (a *attempt) exec(limit time.Duration) error {
 	a.s.lasts = int(limit / a.s.tick())
 	a.s.mu.Unlock()
 	err := a.s.exec()
+	var table []string
 	for _, row := range a.s.x.rows { // a session keeps its locks even if a later statement fails
-		switch row {
-		case "", "f":
-		case isFirst:
+		switch {
+		case row == "", row == "f":
+		case row == isFirst:
 			a.first = true
+		case strings.Contains(row, "|"):
+			table = append(table, row)
 		default:
 			a.first, a.answer = false, row
 		}
+	}
+	if a.looked = err == nil && len(table) > 0; a.looked {
+		a.recordLeft(a.seen.update(parseLockTable(table), a.key, true))
 	}
 	if isCode(err, "55P03") && a.answer == "" {
 		return nil

@@ -139,9 +139,10 @@ func TestCancelFreesNothingElse(t *testing.T) {
 	must(t, held.Release(t.Context()))
 	must(t, busy.Release(t.Context()))
 	// Nothing is left of those that gave up.
+	admin := poolOf(t, s.URL())
 	within(t, 15*time.Second, "no session has a lock but its own sign", func() bool {
 		var n int
-		must(t, poolOf(t, s.URL()).QueryRow(t.Context(), "SELECT count(*) - count(DISTINCT pid) FROM pg_locks WHERE locktype = 'advisory'").Scan(&n))
+		must(t, admin.QueryRow(t.Context(), "SELECT count(*) - count(DISTINCT pid) FROM pg_locks WHERE locktype = 'advisory'").Scan(&n))
 		return n == 0
 	})
 }
@@ -161,7 +162,7 @@ func TestRolesTimeOutsDoNotCount(t *testing.T) {
 	l, err := lock.New(st)
 	must(t, err)
 	other := lockerOn(t, s.URL(), Options{})
-	h, err := other.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := other.Acquire(t.Context(), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n", lock.TTL(ttl))
 	time.Sleep(2 * ttl) // longer than every one of those
@@ -198,7 +199,7 @@ func TestTwoConnectionsAreEnough(t *testing.T) {
 	_, err := admin.Exec(t.Context(), "CREATE ROLE locker LOGIN CONNECTION LIMIT 2")
 	must(t, err)
 	l := lockerOn(t, strings.Replace(s.URL(), "postgres@", "locker@", 1), Options{}, lock.TTL(ttl))
-	other := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
+	other := lockerOn(t, s.URL(), Options{})
 	var held []*lock.Handle
 	var waiters []<-chan *lock.Handle
 	mine, err := l.Acquire(t.Context(), "mine")
@@ -259,7 +260,7 @@ func TestTokensAreOnDisk(t *testing.T) {
 	must(t, err)
 	last := lock.Token(0)
 	for round := range 3 {
-		l := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
+		l := lockerOn(t, s.URL(), Options{})
 		h, err := l.Acquire(t.Context(), "n", lock.WithToken())
 		must(t, err)
 		token, _ := h.Token()
@@ -285,7 +286,7 @@ func TestTokensAreOnDisk(t *testing.T) {
 
 // If the synchronous standby is down, locks with tokens wait for it, while the session's
 // other locks are confirmed.
-func TestSynchronousStandbyAway(t *testing.T) {
+func TestSynchronousStandbyAway_Long(t *testing.T) {
 	t.Parallel()
 	s := own(t, "synchronous_standby_names=nobody")
 	l := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))

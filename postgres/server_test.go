@@ -118,9 +118,9 @@ func TestPgBouncer(t *testing.T) {
 		}
 	}
 	b := testserver.NeedPgBouncer(t, s, "session")
-	one, err := lock.Open(t.Context(), b.URL(), lock.TTL(ttl))
+	one, err := lock.Open(t.Context(), b.URL())
 	must(t, err)
-	two, err := lock.Open(t.Context(), b.URL(), lock.TTL(ttl))
+	two, err := lock.Open(t.Context(), b.URL())
 	must(t, err)
 	var wg sync.WaitGroup
 	inside := make(map[string]int)
@@ -322,7 +322,7 @@ func TestTTLsInUse(t *testing.T) {
 	var err error
 	for n := range maxClasses + 1 {
 		must(t, err)
-		_, err = l.TryAcquire(t.Context(), fmt.Sprintf("n%d", n), lock.TTL(time.Duration(n+2)*time.Second))
+		_, err = l.TryAcquire(t.Context(), fmt.Sprintf("n%d", n), lock.TTL(time.Duration(n+30)*time.Second))
 	}
 	if !errors.Is(err, lock.ErrInvalid) || !strings.Contains(err.Error(), "another Locker") {
 		t.Errorf("one TTL too many: %v", err)
@@ -370,9 +370,10 @@ func TestFailOverIsToldOf(t *testing.T) {
 	h, err := l.Acquire(t.Context(), "n", lock.WithToken())
 	must(t, err)
 	before, _ := h.Token()
+	replica := poolOf(t, standby.URL())
 	within(t, 10*time.Second, "the standby has the log", func() bool {
 		var behind bool
-		must(t, poolOf(t, standby.URL()).QueryRow(t.Context(), "SELECT pg_last_wal_replay_lsn() < $1::text::pg_lsn", fmt.Sprintf("%X/%X", uint64(before)>>32, uint64(before)&0xffffffff)).Scan(&behind))
+		must(t, replica.QueryRow(t.Context(), "SELECT pg_last_wal_replay_lsn() < $1::text::pg_lsn", fmt.Sprintf("%X/%X", uint64(before)>>32, uint64(before)&0xffffffff)).Scan(&behind))
 		return !behind
 	})
 	if log.String() != "" {

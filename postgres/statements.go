@@ -55,6 +55,9 @@ var (
 				FILTER (WHERE objsubid = 1 AND (classid::bigint << 32 | objid::bigint) IN (SELECT unnest($1::text::bigint[]))) AS locks
 			FROM pg_lock_status() WHERE locktype = 'advisory' AND database = ` + thisDatabase + ` GROUP BY database, pid) s`}
 
+	// holdersAfter is holders as the last statement of a step, which must check the session.
+	holdersAfter = &statement{"il_holders_after", strings.Replace(holders.sql, "$1", "$2", 1) + onOurs}
+
 	// endHolder ends the session with a certain sign, and returns how many there were.
 	// Behind a pooler another client may use its process by now, but then the sign is
 	// gone. A standby does not know the locks of its primary, so its answer is never 0.

@@ -81,6 +81,7 @@ func (st *store) Warnings() []string { return st.warnings }
 // Close ends the sessions. If a lock was not freed because its work may still run, its
 // session is left to expire.
 func (st *store) Close() error {
+	st.waiters.linger()
 	st.endLife()
 	st.pool.close()
 	st.bg.Close()

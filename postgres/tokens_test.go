@@ -43,7 +43,7 @@ func TestTokensBesideNotices(t *testing.T) {
 
 // A token is given only when the synchronous standby has it, whatever the role's
 // settings, how many ask at once, and who cancels the server's wait.
-func TestTokensAreOnTheStandby(t *testing.T) {
+func TestTokensAreOnTheStandby_Long(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	standby := testserver.NeedPostgres(t, testserver.PostgresOptions{StandbyOf: s})
@@ -119,7 +119,7 @@ func TestStandbyAwayIsNoMatterToOthers(t *testing.T) {
 	t.Parallel()
 	s := own(t, "synchronous_standby_names=nobody")
 	admin := poolOf(t, s.URL())
-	holder, l, other := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl)), lockerOn(t, s.URL(), Options{}, lock.TTL(ttl)), lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
+	holder, l, other := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{}, lock.TTL(10*time.Second)), lockerOn(t, s.URL(), Options{})
 	h, err := holder.Acquire(t.Context(), "n")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -160,7 +160,7 @@ func TestOwnerIsTrueOrEmpty(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	for what, url := range map[string]string{"no name": s.URL(), "the application's": s.URL() + "&application_name=first"} {
-		l, other := lockerOn(t, url, Options{}, lock.TTL(ttl)), lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
+		l, other := lockerOn(t, url, Options{}), lockerOn(t, s.URL(), Options{})
 		for _, owner := range []string{"first", "second"} {
 			h, err := l.Acquire(t.Context(), "n", lock.Owner(owner))
 			must(t, err)

@@ -14,6 +14,9 @@ const (
 	// passedFor is for how long after a release a lock is assumed to be held, if others
 	// were queued for it.
 	passedFor = 20 * time.Millisecond
+	// lingerFor is how long after such a release Close keeps the sessions. The next holder
+	// would take their end for a broken connection, and observe the lock delay.
+	lingerFor = 50 * time.Millisecond
 	// localWait is how long a waiter waits for a holder in the same Locker, whose session
 	// it can then use, before it opens a second connection.
 	localWait = 300 * time.Millisecond
@@ -124,6 +127,15 @@ func (ws *waiters) recordPassed(key int64) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.passedKey, ws.passed = key, driver.Now()
+}
+
+func (ws *waiters) linger() {
+	ws.mu.Lock()
+	passed := ws.passed
+	ws.mu.Unlock()
+	if isRecent(passed, lingerFor) {
+		time.Sleep(lingerFor - driver.Now().Sub(passed))
+	}
 }
 
 // redeem answers a Take or Free while the waiter runs, and returns false. After that it

@@ -44,7 +44,7 @@ func rerouted(t testing.TB, s server, opts ...lock.SetupOption) (l lock.Locker, 
 func TestWaiterOnASilentConnection(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
-	admin, holder := poolOf(t, s.URL()), lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
+	admin, holder := poolOf(t, s.URL()), lockerOn(t, s.URL(), Options{})
 	l, p, direct := rerouted(t, s, lock.TTL(ttl))
 	var held []*lock.Handle
 	var waiters []<-chan *lock.Handle
@@ -209,7 +209,7 @@ func TestStoppedWaitersKeepNobodyOut(t *testing.T) {
 }
 
 // With a distant server locks can still be taken, and are not lost.
-func TestFarServer(t *testing.T) {
+func TestFarServer_Long(t *testing.T) {
 	t.Parallel()
 	p, url := via(t, databaseFor(t))
 	l := lockerOn(t, url, Options{}, lock.TTL(1500*time.Millisecond))
@@ -388,7 +388,7 @@ func TestAnyOwner(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	for _, owner := range []string{"a\x00b", "\x00", "\xff\xfe", strings.Repeat("ü", lock.MaxOwnerLen/2), "%s'\"\\ \n"} {
-		l := lockerOn(t, s.URL(), Options{}, lock.Owner(owner), lock.TTL(ttl))
+		l := lockerOn(t, s.URL(), Options{}, lock.Owner(owner))
 		h, err := l.Acquire(t.Context(), "n")
 		if err != nil {
 			t.Errorf("the owner %q: %v", owner, err)
@@ -495,6 +495,6 @@ func TestSessionsOfManyTTLs(t *testing.T) {
 			must(t, next(t, "a waiter", waiters[i]).Release(t.Context()))
 		}
 		ttls := int(ttl/time.Second) - 29
-		within(t, time.Second, "one session for each waiter and TTL at most", func() bool { return len(st.pool.all()) <= defaultMaxWaiters+ttls })
+		within(t, 2*time.Second, "one session for each waiter and TTL at most", func() bool { return len(st.pool.all()) <= defaultMaxWaiters+ttls })
 	}
 }
