@@ -35,10 +35,12 @@ var scenarios = map[string]func(*testing.T, *deployment){
 
 func TestScenarios(t *testing.T) {
 	t.Parallel()
+	database := testserver.NeedPostgres(t, testserver.PostgresOptions{Stock: true})
 	for store := range stores {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			shared := deploy(t, store, setup{})
+			shared.database = database
 			for name, scenario := range scenarios {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
@@ -135,10 +137,9 @@ func cron(w *workspace, start func(host string) *process) {
 // shop has three sellers empty a shelf in Postgres. Where locks have tokens and expire, a
 // fourth is paused between its read and its write until the shelf is empty.
 func shop(t *testing.T, d *deployment) {
-	var server *testserver.Postgres
-	startups.do(func() { server = testserver.NeedPostgres(t, testserver.PostgresOptions{Stock: true}) })
-	execSQL(t, "pgx", server.URL(), "CREATE ROLE shop LOGIN", "CREATE DATABASE shop OWNER shop")
-	database := "postgres://shop@" + server.Addr() + "/shop"
+	user, _, _ := strings.Cut("shop_"+d.url, ":")
+	execSQL(t, "pgx", d.database.URL(), "CREATE ROLE "+user+" LOGIN", "CREATE DATABASE "+user+" OWNER "+user)
+	database := "postgres://" + user + "@" + d.database.Addr() + "/" + user
 	db := execSQL(t, "pgx", database, "CREATE TABLE shelf AS SELECT 30 AS stock, 0 AS sold")
 
 	url := d.fencedURL

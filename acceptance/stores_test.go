@@ -43,7 +43,7 @@ var stores = map[string]func(*testing.T, setup) *deployment{
 type setup struct {
 	tls     bool
 	members int      // of etcd and ZooKeeper
-	prefix  string   // for which a Redis user has rights
+	prefix  string   // for which a user of Redis or etcd has rights
 	rights  []string // a Redis user's optional rights
 }
 
@@ -62,6 +62,8 @@ type deployment struct {
 	url       string
 	fencedURL string            // gives tokens; empty if the store has none
 	certs     *testserver.Certs // with setup.tls
+
+	database *testserver.Postgres // for the data of applications
 
 	servers          []server // what a planned restart goes through, one by one
 	restartEndsLocks bool
@@ -149,7 +151,7 @@ func deployEtcd(t *testing.T, s setup) *deployment {
 	ctx := bounded(t)
 	ok := func(_ any, err error) { t.Helper(); must(t, err) }
 	grant := printed(t, storePage("etcd"), `etcdctl role grant-permission (\S+) (\S+) --prefix (\S+)`)[0]
-	role, prefix := grant[1], grant[3]
+	role, prefix := grant[1], cmp.Or(s.prefix, grant[3])
 	permission, err := clientv3.StrToPermissionType(grant[2])
 	must(t, err)
 	ok(admin.RoleAdd(ctx, role))

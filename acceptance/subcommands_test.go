@@ -123,7 +123,11 @@ const (
 	watchFree = "nobody has it"
 )
 
-func checkBreak(w *workspace, _ variant) {
+func checkBreak(w *workspace, v variant) {
+	if v.store == "mysql" { // its page says that it cannot break a lock
+		w.beside("stuck", func() { w.interlock("break", "--yes", "stuck").exits(exitUsage) })
+		return
+	}
 	var holder *process
 	bursts.do(func() { holder = w.hold("stuck") })
 	w.interlock("break", "--yes", "stuck").exits(0)

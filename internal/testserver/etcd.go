@@ -218,8 +218,6 @@ func probeEtcd(ctx context.Context, addr string) error {
 }
 
 func askEtcd(ctx context.Context, method, url string, answer any) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader("{}"))
 	if err != nil {
 		return err
@@ -241,7 +239,9 @@ func (e *Etcd) Leader(ctx context.Context) *Member {
 				Member string `json:"member_id"`
 			} `json:"header"`
 		}
-		err := askEtcd(ctx, http.MethodPost, "http://"+m.addr+"/v3/maintenance/status", &status)
+		mctx, cancel := context.WithTimeout(ctx, time.Second)
+		err := askEtcd(mctx, http.MethodPost, "http://"+m.addr+"/v3/maintenance/status", &status)
+		cancel()
 		if err == nil && status.Leader != "" && status.Leader == status.Header.Member {
 			return m
 		}
