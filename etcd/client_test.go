@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"net/netip"
@@ -11,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
 	"google.golang.org/grpc"
@@ -197,5 +200,37 @@ func TestWaitedLockHasItsTTL(t *testing.T) {
 		if left := next(t, h.Name(), waiters[i]).Deadline().Sub(released); left < ttl*5/6 {
 			t.Errorf("%s is trusted for %v of %v", h.Name(), left, ttl)
 		}
+	}
+}
+
+// slowLogins is a server that needs 8 s to check a password, and then refuses it.
+type slowLogins struct {
+	pb.UnimplementedAuthServer
+	count atomic.Int32
+}
+
+func (s *slowLogins) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	s.count.Add(1)
+	pause(ctx, 8*time.Second)
+	return nil, rpctypes.ErrGRPCAuthFailed
+}
+
+func TestOpenWaitsForOneSlowLogin_Long(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	server, auth := grpc.NewServer(), new(slowLogins)
+	pb.RegisterAuthServer(server, auth)
+	go server.Serve(listener)
+	defer server.Stop()
+	_, err = lock.Open(t.Context(), "etcd://app:secret@"+listener.Addr().String())
+	if !errors.Is(err, lock.ErrRefused) || auth.count.Load() != 1 {
+		t.Errorf("%v after %d logins, want the answer to the first", err, auth.count.Load())
+	}
+	server.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if _, err := lock.Open(ctx, "etcd://app:secret@"+listener.Addr().String()); !errors.Is(err, lock.ErrUnavailable) || ctx.Err() != nil {
+		t.Errorf("without a server: %v, want ErrUnavailable well before the login's timeout", err)
 	}
 }

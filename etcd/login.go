@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 )
 
 // logins lets the requests of a client share logins. After a restart a server may not know
@@ -22,8 +23,9 @@ import (
 type logins struct {
 	config clientv3.Config // without the user
 
-	mu  sync.Mutex
-	now *entrance
+	mu       sync.Mutex
+	now      *entrance
+	loggedIn bool // a login has succeeded
 }
 
 type entrance struct {
@@ -46,20 +48,29 @@ func (l *logins) share(ctx context.Context, method string, req, reply any, conn 
 	if cur == nil {
 		cur = &entrance{done: make(chan struct{})}
 		l.now = cur
+		first := !l.loggedIn
 		go func() {
 			// Other requests wait for this login too, so it outlives the first one's ctx.
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+			ctx, cancel := loginContext(context.WithoutCancel(ctx), conn, first)
 			defer cancel()
-			cur.token, cur.err = patiently(ctx, func() (string, error) {
+			login := func() (string, error) {
 				var res pb.AuthenticateResponse
 				err := invoke(ctx, method, req, &res, conn, opts...)
+				if err != nil && ctx.Err() != nil {
+					err = context.DeadlineExceeded
+				}
 				return res.Token, err
-			})
+			}
+			if first && len(l.config.Endpoints) == 1 { // a copy would only double that server's work
+				cur.token, cur.err = login()
+			} else {
+				cur.token, cur.err = patiently(ctx, login)
+			}
 			if errors.Is(rpctypes.Error(cur.err), rpctypes.ErrInvalidAuthToken) {
 				cur.token, cur.err = l.afresh(ctx, req.(*pb.AuthenticateRequest))
 			}
 			l.mu.Lock()
-			l.now = nil
+			l.now, l.loggedIn = nil, l.loggedIn || cur.err == nil
 			l.mu.Unlock()
 			close(cur.done)
 		}()
@@ -72,6 +83,24 @@ func (l *logins) share(ctx context.Context, method string, req, reply any, conn 
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// firstLoginTimeout allows for many clients that start at once. No lock depends on it yet.
+const firstLoginTimeout = 30 * time.Second
+
+// loginContext bounds a login. The first one gets more time, provided that there is a
+// connection soon after the first dial's timeout.
+func loginContext(ctx context.Context, conn *grpc.ClientConn, first bool) (context.Context, context.CancelFunc) {
+	if !first {
+		return context.WithTimeout(ctx, patience)
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstLoginTimeout)
+	check := time.AfterFunc(dialTimeout+2*time.Second, func() {
+		if conn.GetState() != connectivity.Ready {
+			cancel()
+		}
+	})
+	return ctx, func() { check.Stop(); cancel() }
 }
 
 // patiently logs in, and tries once more if no answer comes within loginTime: the server

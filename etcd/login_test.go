@@ -40,7 +40,7 @@ func TestLoginsAfterARestart_Long(t *testing.T) {
 	e := withUsers(t)
 	const lockers, names = 5, 4
 	granted := make(chan int)
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	var users sync.WaitGroup
 	defer users.Wait()
@@ -52,7 +52,7 @@ func TestLoginsAfterARestart_Long(t *testing.T) {
 		for n := range names {
 			users.Go(func() {
 				for ctx.Err() == nil {
-					h, err := l.Acquire(ctx, "n"+strconv.Itoa(n), lock.TTL(2*time.Second))
+					h, err := l.Acquire(ctx, "n"+strconv.Itoa(n), lock.TTL(4*time.Second))
 					if err != nil {
 						continue
 					}
@@ -76,7 +76,7 @@ func TestLoginsAfterARestart_Long(t *testing.T) {
 	}
 	one("a lock")
 	must(t, e.Kill())
-	time.Sleep(3 * time.Second) // as far as the clients know, their leases end meanwhile
+	time.Sleep(5 * time.Second) // as far as the clients know, their leases end meanwhile
 	must(t, e.Restart())
 	for seen := map[int]bool{}; len(seen) < names; {
 		seen[one("each lock after the restart")] = true
