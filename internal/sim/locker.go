@@ -21,9 +21,6 @@ const maxTTL = 30 * time.Second
 // dialling is a client as the packages' URLs make it, on the world's network.
 func dialling(l *link) *goredis.Client {
 	timeout := 3 * time.Second
-	if l.client.w.redlock {
-		timeout = time.Second
-	}
 	return goredis.NewClient(&goredis.Options{
 		Addr:        l.server.addr.String(),
 		Dialer:      func(context.Context, string, string) (net.Conn, error) { return l.dial() },
@@ -44,7 +41,11 @@ func (c *client) openLocker() (lock.Locker, error) {
 		},
 	}))
 	if c.w.redlock {
-		return redlock.New(c.w.over, c.redis, redlock.Options{MaxTTL: maxTTL, Logger: log}, lock.Logger(log))
+		o := redlock.Options{MaxTTL: maxTTL, Logger: log}
+		if c.w.seed%2 == 1 {
+			o.NodeTimeout = 50 * time.Millisecond // so that late messages are too late
+		}
+		return redlock.New(c.w.over, c.redis, o, lock.Logger(log))
 	}
 	return redis.New(c.w.over, c.redis[0], redis.Options{Counter: c.w.counts}, lock.Logger(log))
 }
