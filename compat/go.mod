@@ -4,6 +4,18 @@ module github.com/interlock-go/lock/compat
 go 1.26.0
 
 require (
+	github.com/go-sql-driver/mysql v1.10.2
+	github.com/interlock-go/lock v0.0.0
+	github.com/interlock-go/lock/mysql v0.0.0
+	github.com/jackc/pgx/v5 v5.13.0
+	github.com/redis/go-redis/v9 v9.23.0
+	go.etcd.io/etcd/client/v3 v3.7.4
+	golang.org/x/exp v0.0.0-20260824195058-e88cd73687aa
+	golang.org/x/tools v0.52.0
+	modernc.org/sqlite v1.62.0
+)
+
+require (
 	filippo.io/edwards25519 v1.2.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/coreos/go-semver v0.3.1 // indirect
@@ -26,6 +38,7 @@ require (
 	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.28.0 // indirect
+	golang.org/x/mod v0.42.0 // indirect
 	golang.org/x/net v0.62.0 // indirect
 	golang.org/x/sync v0.24.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
@@ -34,32 +47,11 @@ require (
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260819154853-08b0e4226688 // indirect
 	google.golang.org/grpc v1.83.2 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	modernc.org/libc v1.80.1 // indirect
+	modernc.org/mathutil v1.7.1 // indirect
+	modernc.org/memory v1.12.1 // indirect
 )
-
-require github.com/interlock-go/lock v0.0.0
 
 replace github.com/interlock-go/lock => ..
 
-require github.com/interlock-go/lock/mysql v0.0.0
-
 replace github.com/interlock-go/lock/mysql => ../mysql
-
-require golang.org/x/exp v0.0.0-20260824195058-e88cd73687aa
-
-require golang.org/x/mod v0.42.0 // indirect
-
-require golang.org/x/tools v0.52.0
-
-require modernc.org/libc v1.80.1 // indirect
-
-require modernc.org/mathutil v1.7.1 // indirect
-
-require modernc.org/memory v1.12.1 // indirect
-
-require (
-	github.com/go-sql-driver/mysql v1.10.2
-	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redis/go-redis/v9 v9.23.0
-	go.etcd.io/etcd/client/v3 v3.7.4
-	modernc.org/sqlite v1.62.0
-)

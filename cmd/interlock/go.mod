@@ -4,6 +4,17 @@ module github.com/interlock-go/lock/cmd/interlock
 go 1.26.0
 
 require (
+	github.com/go-analyze/charts v0.6.4
+	github.com/interlock-go/lock v0.0.0
+	github.com/interlock-go/lock/internal/torture v0.0.0
+	github.com/interlock-go/lock/mysql v0.0.0
+	github.com/redis/go-redis/v9 v9.23.0
+	github.com/spf13/cobra v1.10.2
+	github.com/spf13/pflag v1.0.10
+	golang.org/x/sys v0.50.0
+)
+
+require (
 	filippo.io/edwards25519 v1.2.0 // indirect
 	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
@@ -40,21 +51,8 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-require github.com/interlock-go/lock v0.0.0
-
 replace github.com/interlock-go/lock => ../..
 
-require github.com/interlock-go/lock/internal/torture v0.0.0
-
 replace github.com/interlock-go/lock/internal/torture => ../../internal/torture
-
-require (
-	github.com/go-analyze/charts v0.6.4
-	github.com/interlock-go/lock/mysql v0.0.0
-	github.com/redis/go-redis/v9 v9.23.0
-	github.com/spf13/cobra v1.10.2
-	github.com/spf13/pflag v1.0.10
-	golang.org/x/sys v0.50.0
-)
 
 replace github.com/interlock-go/lock/mysql => ../../mysql

@@ -4,6 +4,13 @@ module github.com/interlock-go/lock/internal/sim
 go 1.26.0
 
 require (
+	github.com/alicebob/miniredis/v2 v2.41.0
+	github.com/interlock-go/lock v0.0.0
+	github.com/interlock-go/lock/internal/torture v0.0.0
+	github.com/redis/go-redis/v9 v9.23.0
+)
+
+require (
 	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/yuin/gopher-lua v1.1.1 // indirect
@@ -11,14 +18,6 @@ require (
 	golang.org/x/sys v0.50.0 // indirect
 )
 
-require github.com/interlock-go/lock v0.0.0
-
 replace github.com/interlock-go/lock => ../..
-
-require (
-	github.com/alicebob/miniredis/v2 v2.41.0
-	github.com/interlock-go/lock/internal/torture v0.0.0
-	github.com/redis/go-redis/v9 v9.23.0
-)
 
 replace github.com/interlock-go/lock/internal/torture => ../torture

@@ -4,6 +4,12 @@ module github.com/interlock-go/lock/internal/soak
 go 1.26.0
 
 require (
+	github.com/interlock-go/lock v0.0.0
+	github.com/interlock-go/lock/internal/torture v0.0.0
+	go.etcd.io/etcd/client/v3 v3.7.4
+)
+
+require (
 	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/coreos/go-semver v0.3.1 // indirect
@@ -34,14 +40,8 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-require github.com/interlock-go/lock v0.0.0
-
 replace github.com/interlock-go/lock => ../..
 
-require github.com/interlock-go/lock/internal/torture v0.0.0
-
 replace github.com/interlock-go/lock/internal/torture => ../torture
-
-require go.etcd.io/etcd/client/v3 v3.7.4
 
 replace github.com/interlock-go/lock/mysql => ../../mysql

@@ -4,6 +4,12 @@ module github.com/interlock-go/lock/internal/torture
 go 1.26.0
 
 require (
+	github.com/anishathalye/porcupine v1.3.1
+	github.com/interlock-go/lock v0.0.0
+	github.com/redis/go-redis/v9 v9.23.0
+)
+
+require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/coreos/go-semver v0.3.1 // indirect
 	github.com/coreos/go-systemd/v22 v22.7.0 // indirect
@@ -30,12 +36,6 @@ require (
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260819154853-08b0e4226688 // indirect
 	google.golang.org/grpc v1.83.2 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
-)
-
-require (
-	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0
-	github.com/redis/go-redis/v9 v9.23.0
 )
 
 replace github.com/interlock-go/lock => ../..

@@ -4,6 +4,13 @@ module github.com/interlock-go/lock/tools/containerctl
 go 1.26.0
 
 require (
+	github.com/interlock-go/lock v0.0.0
+	github.com/moby/moby/api v1.56.1
+	github.com/moby/moby/client v0.6.2
+	github.com/testcontainers/testcontainers-go v0.45.0
+)
+
+require (
 	dario.cat/mergo v1.0.2 // indirect
 	github.com/Azure/go-ansiterm v0.0.0-20261006220739-8c912ac31dd4 // indirect
 	github.com/Microsoft/go-winio v0.6.2 // indirect
@@ -52,13 +59,6 @@ require (
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
-)
-
-require (
-	github.com/interlock-go/lock v0.0.0
-	github.com/moby/moby/api v1.56.1
-	github.com/moby/moby/client v0.6.2
-	github.com/testcontainers/testcontainers-go v0.45.0
 )
 
 replace github.com/interlock-go/lock => ../..
