@@ -82,13 +82,21 @@ func store(tokens bool, options ...string) func(*testing.T, string, build, build
 		down, errDown := checkHandOff(new1, old1, tokens)
 		must(t, errors.Join(errUp, errDown))
 		must(t, checkContention(tokens, old1, new1, old2, new2))
+		note := ""
 		for _, option := range options {
+			// The one flock that stops such a release marks a writer for later ones.
+			// docs/upgrading.md says to use Shared on files only after it is gone.
+			if strings.HasPrefix(url, "file:") && old.lacks("shared") {
+				caught(t, checkExclusion(new1, old1, option), "want held, got ok")
+				note = "; Shared is unsafe"
+				continue
+			}
 			must(t, checkExclusion(new1, old1, option))
 			if !old.lacks("shared") {
 				must(t, errors.Join(checkExclusion(old1, new1, option), checkSharing(old1, new1, old2, option), checkSharing(new1, old1, new2, option)))
 			}
 		}
-		return fmt.Sprintf("ok, %v / %v", up.Round(100*time.Microsecond), down.Round(100*time.Microsecond))
+		return fmt.Sprintf("ok, %v / %v", up.Round(100*time.Microsecond), down.Round(100*time.Microsecond)) + note
 	}
 }
 
