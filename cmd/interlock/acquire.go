@@ -63,17 +63,17 @@ func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts
 	} else if locker.Guarantees().Fencing > lock.FencingNone {
 		own = append(own, lock.WithToken())
 	}
-	if !o.wait.forever && time.Until(deadline) < attemptTimeout {
+	// A wait that ends before the store's first reply looks like an outage, so try first.
+	var first error
+	if !o.wait.forever && time.Until(deadline) < shortWait {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		began := time.Now()
 		h, err := locker.TryAcquire(attempt, name, own...)
 		if !errors.Is(err, lock.ErrHeld) && !errors.Is(err, lock.ErrUnavailable) || time.Until(deadline) <= 0 {
 			return locker, h, err
 		}
-		// A wait that ends before the store's first reply would report an outage.
-		if earliest := time.Now().Add(time.Since(began) + minWait); errors.Is(err, lock.ErrHeld) && deadline.Before(earliest) {
-			deadline = earliest
+		if time.Until(deadline) < time.Second {
+			first = err // still current when the wait ends
 		}
 	}
 	if !o.wait.forever {
@@ -83,11 +83,14 @@ func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts
 		defer tellWait(locker, name)()
 	}
 	h, err := locker.Acquire(ctx, name, own...)
+	if first != nil && errors.Is(err, lock.ErrUnavailable) {
+		err = first
+	}
 	return locker, h, err
 }
 
-// minWait is the shortest wait for a held lock, beyond a round trip.
-const minWait = 100 * time.Millisecond
+// shortWait is a --wait that one request with a slow DNS look-up may use up.
+const shortWait = 8 * time.Second
 
 // tellWait shows a person at a terminal who has the lock that interlock waits for, until
 // stop is called.

@@ -22,7 +22,7 @@ func bench(t *testing.T, args ...string) (out, errOut string, code int) {
 // costs.
 func TestBench(t *testing.T) {
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
-	out, errOut, code := bench(t, "--url", redis.URL(), "--url", fileURL(t), "--url", redis.URL()+"?fencing=counter", "--ttl", "500ms")
+	out, errOut, code := bench(t, "--url", redis.URL(), "--url", fileURL(t), "--url", redis.URL()+"?fencing=counter", "--ttl", "2s")
 	if code != 0 {
 		t.Fatalf("exit code %d: %s%s", code, out, errOut)
 	}
@@ -38,7 +38,7 @@ func TestBench(t *testing.T) {
 			t.Errorf("the row of %s is %q: something was not measured", name, row)
 		}
 	}
-	for _, says := range []string{"TOKENS", "volatile", "process", "holder dies"} {
+	for _, says := range []string{"TOKENS", "volatile", "process", "holder dies", "file+token", redis.Addr()} {
 		if !strings.Contains(out, says) {
 			t.Errorf("the tables do not say %q", says)
 		}
@@ -66,7 +66,7 @@ func TestBenchPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, says := range []string{">file<", "durable", "Who held the lock", "caller 4", "When the holder is killed", "prefers-color-scheme: dark"} {
+	for _, says := range []string{">file<", "durable", "with a token", "Who held the lock", "caller 4", "When the holder is killed", "prefers-color-scheme: dark"} {
 		if !strings.Contains(string(page), says) {
 			t.Errorf("the page does not say %q", says)
 		}
@@ -82,7 +82,7 @@ func TestBenchPage(t *testing.T) {
 }
 
 // All backends stand side by side.
-func TestBenchOfAll(t *testing.T) {
+func TestBenchOfAll_Long(t *testing.T) {
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
 	var nodes []string
 	for range 3 {

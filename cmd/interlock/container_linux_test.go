@@ -2,9 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -12,10 +9,7 @@ import (
 // As process 1 of a container interlock inherits orphaned processes, and must reap the
 // dead ones.
 func TestReapsAsProcess1(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("only root may make a process 1 of its own")
-	}
-	p := startWith(t, func(c *exec.Cmd) { c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID} }, fileURL(t),
+	p := startWith(t, asProcess1, fileURL(t),
 		"n", "--", "sh", "-c", "for i in 1 2 3 4 5; do (sleep 0.1 &); done; echo left; read end")
 	p.expect("left")
 	for deadline := time.Now().Add(patience); len(pids(t, p.cmd.Process.Pid)) > 1; time.Sleep(10 * time.Millisecond) { // the guard stays
@@ -23,6 +17,8 @@ func TestReapsAsProcess1(t *testing.T) {
 			t.Fatalf("after %v interlock still has %d children", patience, len(pids(t, p.cmd.Process.Pid)))
 		}
 	}
+	guard := guardOf(t, p)
+	poll(t, "the guard reaps the orphans", func() bool { return len(pids(t, guard)) == 1 })
 	fmt.Fprintln(p.input, "end")
 	p.mustEnd(0)
 }

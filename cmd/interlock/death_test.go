@@ -43,6 +43,18 @@ func mustKill(t *testing.T, pid int, s syscall.Signal) {
 	}
 }
 
+// killBoth kills interlock and its guard before either can react.
+func killBoth(t *testing.T, p *process) {
+	guard := guardOf(t, p)
+	p.signal(syscall.SIGSTOP)
+	poll(t, "interlock stops", func() bool {
+		pid, _ := syscall.Wait4(p.cmd.Process.Pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
+		return pid > 0
+	})
+	mustKill(t, guard, syscall.SIGKILL)
+	p.signal(syscall.SIGKILL)
+}
+
 func TestCommandIsDeadBeforeARivalHasTheLock(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -51,12 +63,7 @@ func TestCommandIsDeadBeforeARivalHasTheLock(t *testing.T) {
 	}{
 		{"interlock killed", 20, func(_ *testing.T, p *process) { p.signal(syscall.SIGKILL) }},
 		{"guard killed", 10, func(t *testing.T, p *process) { mustKill(t, guardOf(t, p), syscall.SIGKILL) }},
-		{"both killed", 3, func(t *testing.T, p *process) {
-			guard := guardOf(t, p)
-			p.signal(syscall.SIGSTOP)
-			mustKill(t, guard, syscall.SIGKILL)
-			p.signal(syscall.SIGKILL)
-		}},
+		{"both killed", 3, killBoth},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			url := fileURL(t)
@@ -97,7 +104,7 @@ func TestCommandIsDeadBeforeARivalHasTheLock(t *testing.T) {
 	}
 }
 
-// A process that left the group is not killed, but on file it keeps the lock.
+// On file, a process that outlives interlock and its guard keeps the lock.
 func TestDaemonKeepsTheLockOfAKilledInterlock(t *testing.T) {
 	if _, err := exec.LookPath("setsid"); err != nil {
 		t.Fatal("this test needs setsid: ", err)
@@ -110,9 +117,8 @@ func TestDaemonKeepsTheLockOfAKilledInterlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = syscall.Kill(daemon, syscall.SIGKILL) })
-	p.signal(syscall.SIGKILL)
+	killBoth(t, p)
 	p.wait()
-	time.Sleep(200 * time.Millisecond) // for the guard to do what it does
 	if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("while the daemon lives: %v, want ErrHeld", err)
 	}

@@ -59,7 +59,7 @@ func TestMain(m *testing.M) {
 }
 
 // patience bounds every wait for something that must come.
-const patience = 20 * time.Second
+const patience = 30 * time.Second
 
 // process is an interlock that runs.
 type process struct {

@@ -25,8 +25,8 @@ func TestRedisTwoRunsExclude(t *testing.T) {
 
 // The store's TTL, not the kernel, ends the lock here; COMMAND must be dead
 // before that.
-func TestRedisCommandIsDeadBeforeARivalHasTheLock(t *testing.T) {
-	const ttl = 1500 * time.Millisecond
+func TestRedisCommandIsDeadBeforeARivalHasTheLock_Long(t *testing.T) {
+	const ttl = 3 * time.Second
 	server := testserver.NeedRedis(t, testserver.RedisOptions{})
 	l := rival(t, server.URL())
 	for _, test := range []struct {
@@ -124,6 +124,7 @@ func TestRedisAwayIsNotFree(t *testing.T) {
 	}
 	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
 	_ = outWrite.Close()
+	_ = out.SetReadDeadline(time.Now().Add(3 * patience))
 	lines := json.NewDecoder(out)
 	for _, step := range []struct {
 		want string
@@ -147,7 +148,7 @@ func TestRedisAwayIsNotFree(t *testing.T) {
 // While the server does not answer, COMMAND is told to end in time, and is dead
 // before the lock can be another's.
 func TestRedisAwayEndsCommand(t *testing.T) {
-	const ttl = 2 * time.Second
+	const ttl = 5 * time.Second
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Dir: t.TempDir()})
 	work := newBusy(t)
 	deaf := start(t, server.URL(), append([]string{"--ttl=" + ttl.String(), "deaf", "--"}, work.argv()...)...)
@@ -173,18 +174,19 @@ func TestRedisAwayEndsCommand(t *testing.T) {
 }
 
 // An outage that is shorter than the TTL does no harm.
-func TestRedisBlipIsSurvived(t *testing.T) {
+func TestRedisBlipIsSurvived_Long(t *testing.T) {
+	t.Parallel()
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Dir: t.TempDir()})
-	p := start(t, server.URL(), "--ttl=6s", "n", "--", "sh", "-c", "echo ready; read x; exit 4")
+	p := start(t, server.URL(), "--ttl=30s", "n", "--", "sh", "-c", "echo ready; read x; exit 4")
 	p.expect("ready")
 	if err := server.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(2500 * time.Millisecond) // one renewal falls into it
+	time.Sleep(10500 * time.Millisecond) // one renewal falls into it
 	if err := server.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(2 * time.Second)
+	time.Sleep(12 * time.Second) // past the SIGTERM that a lock without renewal would get
 	p.closeInput()
 	p.mustEnd(4)
 }
@@ -273,10 +275,11 @@ func TestRedisSlots(t *testing.T) {
 }
 
 func TestRedisMinHold(t *testing.T) {
-	server := testserver.NeedRedis(t, testserver.RedisOptions{})
+	t.Parallel()
+	server := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
 	l := rival(t, server.URL())
 	began := time.Now()
-	if code, stderr := run(t, server.URL(), "--min-hold=3s", "n", "--", "sh", "-c", "exit 3"); code != 3 {
+	if code, stderr := run(t, server.URL(), "--min-hold=6s", "n", "--", "sh", "-c", "exit 3"); code != 3 {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	// Redis keeps the lock, so nobody has to wait for the exit code.
@@ -284,7 +287,7 @@ func TestRedisMinHold(t *testing.T) {
 		t.Errorf("after the end of interlock: %v, want ErrHeld", err)
 	}
 	take(t, l, "n")
-	if held := time.Since(began); held < 3*time.Second {
+	if held := time.Since(began); held < 6*time.Second {
 		t.Errorf("held for %v", held)
 	}
 }

@@ -28,9 +28,9 @@ exits by itself, the lock is freed, even if it left processes in the background.
 a signal such as SIGTERM, the lock is held until those have exited too.
 
 With --min-hold the store keeps the lock for longer. Files, Postgres and MySQL cannot,
-so there interlock itself waits, until a signal ends it. --skip-if-done keeps the lock
-NAME:done in the same way, but only if COMMAND succeeded. Later runs with that flag
-find it, and exit with 0.
+nor can other stores beyond their longest TTL: then interlock itself waits, until a
+signal ends it. --skip-if-done keeps the lock NAME:done in the same way, but only if
+COMMAND succeeded. Later runs with that flag find it, and exit with 0.
 
 With --slots 5 up to five commands run at a time, over all hosts. Each has another
 LOCK_SLOT, from 0 to 4, and none has a token.

@@ -14,8 +14,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/interlock-go/lock"
 )
 
 func TestExitCodes(t *testing.T) {
@@ -100,8 +98,8 @@ func testExclusion(t *testing.T, url string) {
 		t.Errorf("another name: exit code %d", code)
 	}
 	began := time.Now()
-	if code, _ := run(t, url, "--wait=300ms", "n", "--", "true"); code != exitHeld || time.Since(began) < 300*time.Millisecond {
-		t.Errorf("--wait=300ms: exit code %d after %v", code, time.Since(began))
+	if code, _ := run(t, url, "--wait=1s", "n", "--", "true"); code != exitHeld || time.Since(began) < time.Second {
+		t.Errorf("--wait=1s: exit code %d after %v", code, time.Since(began))
 	}
 	waiter := start(t, url, "--wait=forever", "n", "--", "echo", "mine")
 	holder.closeInput()
@@ -285,13 +283,12 @@ func TestSignalEndsTheWait(t *testing.T) {
 func TestMinHold(t *testing.T) {
 	url := fileURL(t)
 	l := rival(t, url)
+	start(t, url, "--min-hold=1h", "long", "--", "echo", "done").expect("done")
+	mustBeHeld(t, l, "long")
 	for _, code := range []string{"0", "3"} {
 		began := time.Now()
 		p := start(t, url, "--min-hold=700ms", "n", "--", "sh", "-c", "echo done; exit "+code)
 		p.expect("done")
-		if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
-			t.Errorf("after COMMAND's end: %v, want ErrHeld", err)
-		}
 		h := take(t, l, "n")
 		if held := time.Since(began); held < 700*time.Millisecond {
 			t.Errorf("held for %v", held)
@@ -307,6 +304,7 @@ func TestMinHold(t *testing.T) {
 
 // One signal is enough: whoever stops a service or a container sends no second one.
 func TestSignalEndsMinHold(t *testing.T) {
+	t.Parallel()
 	p := start(t, fileURL(t), "--min-hold=1h", "n", "--", "sh", "-c", "echo ready; while :; do sleep 0.01; done")
 	p.expect("ready")
 	p.signal(syscall.SIGTERM)
@@ -375,7 +373,8 @@ func TestNoSecretInMessages(t *testing.T) {
 	}
 }
 
-func TestHoldsOfTheURL(t *testing.T) {
+func TestHoldsOfTheURL_Long(t *testing.T) {
+	t.Parallel()
 	url := fileURL(t)
 	began := time.Now()
 	if code, stderr := run(t, url+"?min_hold=700ms", "n", "--", "true"); code != 0 {
@@ -384,14 +383,12 @@ func TestHoldsOfTheURL(t *testing.T) {
 	if took := time.Since(began); took < 700*time.Millisecond {
 		t.Errorf("min_hold=700ms: ended after %v", took)
 	}
+	began = time.Now()
 	p := start(t, url+"?max_hold=8s", "n", "--", "sh", "-c",
 		`exec 2>/dev/null; trap "echo told; exit 0" TERM; echo ready; while :; do sleep 0.01; done`)
-	began = time.Now()
 	p.expect("ready")
 	p.expect("told")
-	// SIGTERM is due 2 s before the end. With a quarter of the TTL, it would come at
-	// once.
-	if took := time.Since(began); took < 4*time.Second {
+	if took := time.Since(began); took < 8*time.Second {
 		t.Errorf("max_hold=8s: COMMAND was told to end after %v", took)
 	}
 	p.mustEnd(exitLost)

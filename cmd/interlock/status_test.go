@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -106,7 +107,7 @@ func TestBreakOfSlots(t *testing.T) {
 	defer l.Close()
 	var had []*lock.Handle
 	for range 3 {
-		h, err := l.Acquire(t.Context(), "n", lock.Slots(3))
+		h, err := l.Acquire(t.Context(), "n", lock.Slots(3), lock.TTL(6*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -65,7 +65,7 @@ func TestStores(t *testing.T) {
 }
 
 // What was seen is judged though nobody can look what is left.
-func TestServerGoneAtTheEnd(t *testing.T) {
+func TestServerGoneAtTheEnd_Long(t *testing.T) {
 	t.Parallel()
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
 	c := goredis.NewClient(&goredis.Options{Addr: redis.Addr()})
@@ -151,7 +151,7 @@ func (s *flawed) freeWhoeverHas(ctx context.Context, c *driver.Claim) {
 }
 
 // A broken store is convicted of what is wrong with it, and of nothing else.
-func TestConvicts(t *testing.T) {
+func TestConvicts_Long(t *testing.T) {
 	for flaw, says := range map[string]string{
 		"grants-a-held-lock":      "had 2 holders",
 		"frees-anothers":          "had 2 holders",

@@ -1,0 +1,47 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestMisplacedURLShowsNoPassword(t *testing.T) {
+	t.Parallel()
+	check := func(line, url string) {
+		args := strings.Fields(line)
+		for i := range args {
+			args[i] = strings.NewReplacer("URL", url, "STORE", "--url=memory://x").Replace(args[i])
+		}
+		if out, errOut, _ := look(t, args...); strings.Contains(out+errOut, "XZQ") {
+			t.Errorf("interlock %q printed:\n%s%s", args, out, errOut)
+		}
+	}
+	for _, line := range []string{
+		"URL", "help URL", "completion URL", "completion bash URL", "__complete run -url=URL x", "man URL", "--version=URL",
+		"bench URL", "bench STORE --html URL", "bench --rounds URL", "torture URL", "torture --seed URL",
+		"run URL true", "run n URL", "run URL -- true", "run STORE n -- URL", "run --wait URL n -- true", "run -qURL",
+		"run STORE --json --wait=1s --owner URL URL -- true", "run LOCK_URL=URL n", "run ---url=URL",
+		"status STORE URL", "list STORE URL", "list -n URL", "watch -url=URL n", "break --yes STORE URL", "doctor --json=URL",
+	} {
+		check(line, "redis://:XZQ@127.0.0.1:1")
+	}
+	for _, url := range []string{
+		"redis://app:XZQ=\"ü\\ @/\nXZQ@127.0.0.1:1", "redis://XZQ@127.0.0.1:1", "redis//app:XZQ", "app:XZQ@127.0.0.1:1",
+		"postgres://127.0.0.1:1/app?password=XZQ&XZQ", "host=127.0.0.1 password=XZQ", "app:XZQ@tcp(127.0.0.1:1)/app",
+	} {
+		for _, line := range []string{"URL", "run --json -url=URL", "run --url:URL", "run --ttl URL"} {
+			check(line, url)
+		}
+	}
+	check("status STORE URL", "redis://app:"+strings.Repeat("XZQ", 200)+"@127.0.0.1:1") // the error truncates it
+}
+
+func TestOrdinaryNamesAreNotRedacted(t *testing.T) {
+	for _, name := range []string{"mail:ann@example.com", "https://example.com:8443/a?b=c"} {
+		if got := withoutPassword(name); got != name {
+			t.Errorf("%q is shown as %q", name, got)
+		}
+	}
+}

@@ -1,0 +1,137 @@
+//go:build unix
+
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/interlock-go/lock/internal/testserver"
+)
+
+func withEnv(env ...string) func(*exec.Cmd) {
+	return func(c *exec.Cmd) { c.Env = append(append(os.Environ(), "LOCK_URL="), env...) }
+}
+
+// withOwnHome keeps the default store in a temporary directory. Root's does not depend on
+// HOME, so root runs interlock as nobody.
+func withOwnHome(t *testing.T, env ...string) func(*exec.Cmd) {
+	home, err := os.MkdirTemp(filepath.Dir(program), "home")
+	if err = errors.Join(err, os.Chmod(filepath.Dir(program), 0o755), os.Chmod(program, 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	return func(c *exec.Cmd) {
+		withEnv(append(env, "HOME="+home)...)(c)
+		if os.Getuid() == 0 {
+			const nobody = 65534
+			if err := os.Chown(home, nobody, nobody); err != nil {
+				t.Fatal(err)
+			}
+			c.Dir, c.SysProcAttr = home, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+		}
+	}
+}
+
+func TestDefaultStore(t *testing.T) {
+	p := startWith(t, withOwnHome(t), "", "n", "--", program, "run", "-q", "--url=file://", "n", "--", "true")
+	p.mustEnd(exitHeld)
+	oneHumanLine(t, p.errors(), "warning", "file://")
+	startWith(t, withOwnHome(t, "LOCK_NAME=n"), "", "n", "--", "true").mustEnd(0)
+	// Earlier versions do not pass their store on.
+	startWith(t, withOwnHome(t, "LOCK_NAME=outer", "LOCK_SLOT=0"), "", "n", "--", "true").mustEnd(exitMisuse)
+}
+
+func TestNestedRunInheritsTheStore(t *testing.T) {
+	server := testserver.NeedRedis(t, testserver.RedisOptions{Args: []string{"--user", "app", "on", ">XZQ", "~*", "&*", "+@all"}})
+	url := "redis://app:XZQ@" + server.Addr()
+	// The innermost run meets the outermost one's lock.
+	nested := []string{"n", "--", "sh", "-c", `env | grep XZQ && exit 9; "$0" run m -- "$0" run n -- true`, program}
+	startWith(t, withOwnHome(t, "LOCK_URL="+url), "", nested...).mustEnd(exitHeld)
+	startWith(t, withOwnHome(t), url, nested...).mustEnd(exitHeld)
+	startWith(t, withEnv(), fileURL(t), nested...).mustEnd(exitHeld)
+
+	p := start(t, url, "--export-url", "n", "--", "printenv", "LOCK_URL")
+	p.expect(url)
+	p.mustEnd(0)
+
+	p = startWith(t, withEnv(), url, "n", "--", "sh", "-c", "env | grep ^INTERLOCK_PARENT")
+	p.mustEnd(0)
+	late := startWith(t, withEnv(p.line(), p.line()), "", "n", "--", "true")
+	late.mustEnd(exitMisuse)
+	oneHumanLine(t, late.errors(), "--export-url")
+}
+
+func mustPrint(t *testing.T, code int, text string, args ...string) {
+	t.Helper()
+	if out, errOut, got := look(t, args...); got != code || !strings.Contains(out+errOut, text) {
+		t.Errorf("interlock %q: exit code %d, want %d and %q:\n%s%s", args, got, code, text, out, errOut)
+	}
+}
+
+func TestLockerParametersInEveryCommand(t *testing.T) {
+	const url = "memory://x?ttl=20s&grace=1m&min_hold=1m&max_hold=1h&owner=me&token_base=5&renew=false"
+	mustPrint(t, 0, "nothing was found", "doctor", url)
+	mustPrint(t, exitSick, "TTL 1ms", "doctor", "memory://x?ttl=1ms")
+	mustPrint(t, exitMisuse, "unit", "doctor", "memory://x?ttl=1")
+	if t.Failed() {
+		return // the others would wait for min_hold
+	}
+	mustPrint(t, exitFree, "nobody", "status", "--url", url, "n")
+	mustPrint(t, 0, "memory+token", "bench", "--url", url, "--rounds=0", "--callers=0", "--for=1ms")
+	mustPrint(t, 0, "no violation", "torture", "--url", url, "--for=1s")
+}
+
+func TestInspectingCreatesNothing(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "locks")
+	url := "file://" + dir
+	look(t, "doctor", url)
+	mustPrint(t, exitFree, "nobody", "status", "--url", url, "n")
+	mustPrint(t, 0, "nobody", "list", "--url", url)
+	mustPrint(t, exitFree, "nobody", "break", "--yes", "--url", url, "n")
+	if _, err := os.Stat(dir); err == nil {
+		t.Error("the directory was created")
+	}
+}
+
+func TestDoctorNamesSkippedChecks(t *testing.T) {
+	server := testserver.NeedRedis(t, testserver.RedisOptions{Args: []string{
+		"--appendonly", "yes", "--user", "app", "on", ">XZQ", "~*", "&*", "+@all", "-config",
+	}})
+	mustPrint(t, 0, "? not checked", "doctor", "redis://app:XZQ@"+server.Addr())
+}
+
+func TestBreakEndsMinHold(t *testing.T) {
+	url := testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).URL()
+	start(t, url, "--min-hold=1h", "n", "--", "true").mustEnd(0)
+	mustPrint(t, 0, "let go", "break", "--yes", "--url", url, "n")
+	start(t, url, "n", "--", "true").mustEnd(0)
+}
+
+func TestStoreWarningsReachStandardError(t *testing.T) {
+	url := "postgres://postgres@" + testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true}).Addr() // no database
+	mustPrint(t, 0, "interlock: warning: ", "run", "--url", url, "n", "--", "true")
+	mustPrint(t, 0, `"WARN"`, "run", "--json", "--url", url, "n", "--", "true")
+	mustPrint(t, exitFree, "interlock: warning: ", "status", "--url", url, "n")
+}
+
+func TestMySQL_Long(t *testing.T) {
+	url := "mysql://root@" + testserver.NeedMariaDB(t).Addrs()[0]
+	testExclusion(t, url)
+	p := start(t, url, "n", "--", "sh", "-c", "echo ready; read x")
+	p.expect("ready")
+	mustPrint(t, 0, "held", "status", "--url", url, "n")
+	mustPrint(t, 0, "let go", "break", "--yes", "--url", url, "n")
+	p.mustEnd(exitLost)
+
+	start(t, url, "--skip-if-done=1h", "job", "--", "echo", "ran").expect("ran")
+	start(t, url, "--skip-if-done=1h", "--wait=1m", "job", "--", "false").mustEnd(0)
+
+	mustPrint(t, 0, "mysql", "doctor", url)
+	mustPrint(t, 0, "holder dies", "bench", "--url", url, "--rounds=1", "--for=1ms", "--ttl=10s")
+	mustPrint(t, 0, "no violation", "torture", "--url", url, "--for=2s", "--seed=7")
+}
