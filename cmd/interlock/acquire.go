@@ -148,11 +148,16 @@ func notAcquired(r *reporter, cmd *cobra.Command, err error) int {
 	case errors.Is(err, lock.ErrHeld):
 		r.skipped("held", err.Error())
 		return exitHeld
-	case errors.Is(err, lock.ErrInvalid), errors.Is(err, lock.ErrUnsupported), errors.Is(err, lock.ErrNoToken):
+	case isMisuse(err):
 		return r.misuse(cmd, err)
 	}
 	r.fail("unavailable", err.Error())
 	return exitUnavailable
+}
+
+// isMisuse reports whether the user asked for something that is invalid, or that the store lacks.
+func isMisuse(err error) bool {
+	return errors.Is(err, lock.ErrInvalid) || errors.Is(err, lock.ErrUnsupported) || errors.Is(err, lock.ErrNoToken)
 }
 
 // interruptible returns a context that a signal ends, and a function that stops listening

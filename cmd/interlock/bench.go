@@ -59,7 +59,7 @@ func newBench(code *int) *cobra.Command {
 				urls = []string{url}
 			}
 			err := compare(cmd.OutOrStdout(), urls, w, page, asJSON)
-			if errors.Is(err, lock.ErrInvalid) {
+			if isMisuse(err) {
 				return misuse{cmd, err}
 			}
 			if err != nil {

@@ -28,7 +28,7 @@ The lock of a dead holder ends by itself just as soon, so you need not break it.
 Break also frees a lock that only --min-hold keeps after its release.
 
 Locks in files have no time limit: if the holder does not let go, end its process. On
-Postgres break ends the holder's session at once.
+Postgres break ends the holder's session at once. On MySQL it cannot break locks.
 
 Exit codes: 0 if the lock was taken away, or
     1  nobody had it, or you answered no

@@ -90,7 +90,7 @@ func hasProblem(all []checkup.Finding) bool {
 }
 
 func checkUp(ctx context.Context, url string) (backend string, all []checkup.Finding, err error) {
-	if url, err = withoutParams(url, "owner", "renew"); err != nil {
+	if url, err = withoutParams(url, "owner", "renew"); err != nil { // lockerOptions reads the others
 		return "", nil, err
 	}
 	u, open, err := driver.Find(url)

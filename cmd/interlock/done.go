@@ -34,17 +34,7 @@ func (m doneMarker) validate() error {
 
 func (m doneMarker) isSet(ctx context.Context) (bool, error) {
 	entries, err := inspect(ctx, m.locker, m.name)
-	if !errors.Is(err, lock.ErrUnsupported) {
-		return isHeld(entries), err
-	}
-	h, err := m.locker.TryAcquire(ctx, m.name)
-	switch {
-	case errors.Is(err, lock.ErrHeld):
-		return true, nil
-	case err != nil:
-		return false, err
-	}
-	return false, h.Release(ctx)
+	return isHeld(entries), err
 }
 
 func (m doneMarker) set(ctx context.Context) error {

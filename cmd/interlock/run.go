@@ -36,8 +36,8 @@ With --slots 5 up to five commands run at a time, over all hosts. Each has anoth
 LOCK_SLOT, from 0 to 4, and none has a token.
 
 If the lock cannot be renewed, the group gets SIGTERM, and then SIGKILL before anyone
-else can have the lock: at the latest one TTL after the last renewal, with SIGTERM a
-quarter of the TTL earlier (10 s at most). If somebody takes the lock away, SIGTERM
+else can have the lock: at the latest one TTL after the last renewal, with SIGTERM up to
+a quarter of the TTL earlier (10 s at most). If somebody takes the lock away, SIGTERM
 comes as soon as interlock notices, and SIGKILL a second later. If interlock is
 killed, COMMAND is killed too, and --min-hold no longer counts. If interlock is
 stopped, as by Ctrl-Z, it cannot renew the lock, and COMMAND is killed within the TTL.
@@ -221,7 +221,7 @@ func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
 	r.note("acquired", "name", name, "token", int64(token), "ttl", h.TTL().String())
 	env, cleanup := o.environment(h)
 	j := job{
-		handle: h, argv: argv, env: env, grace: killGrace(h.TTL()), limit: o.maxHold,
+		handle: h, argv: argv, env: env, grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
 		renewed: renewed, signals: passOn, report: r,
 	}
 	end := j.run()
@@ -380,6 +380,15 @@ const maxKillGrace = 10 * time.Second
 
 // killGrace returns the time from SIGTERM to SIGKILL, for a TTL or for --max-hold.
 func killGrace(d time.Duration) time.Duration { return min(d/4, maxKillGrace) }
+
+// confirmedTTL returns how much time a renewal typically confirms. On ZooKeeper it proves a
+// request that is about three ticks old, and the shortest TTL is six ticks or more.
+func confirmedTTL(h *lock.Handle, g lock.Guarantees) time.Duration {
+	if g.Backend == "zookeeper" {
+		return h.TTL() - g.MinTTL/2
+	}
+	return h.TTL()
+}
 
 // killMargin returns how long before the end of trust the group gets SIGKILL: on a busy
 // machine it may take a while until the processes are dead.

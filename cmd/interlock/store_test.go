@@ -112,6 +112,18 @@ func TestBreakEndsMinHold(t *testing.T) {
 	start(t, url, "n", "--", "true").mustEnd(0)
 }
 
+// On files the process stays for --min-hold, and break ends that.
+func TestBreakEndsTheWaitForMinHold(t *testing.T) {
+	t.Parallel()
+	url := fileURL(t)
+	p := start(t, url, "--ttl=3s", "--skip-if-done=1h", "n", "--", "echo", "ran")
+	p.expect("ran")
+	start(t, url, "--skip-if-done=1h", "--wait=1m", "n", "--", "false").mustEnd(0)
+	mustPrint(t, 0, "let go", "break", "--yes", "--url", url, "n:done")
+	p.mustEnd(0)
+	start(t, url, "--skip-if-done=1h", "n", "--", "false").mustEnd(1)
+}
+
 func TestStoreWarningsReachStandardError(t *testing.T) {
 	url := "postgres://postgres@" + testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true}).Addr() // no database
 	mustPrint(t, 0, "interlock: warning: ", "run", "--url", url, "n", "--", "true")
@@ -125,8 +137,11 @@ func TestMySQL_Long(t *testing.T) {
 	p := start(t, url, "n", "--", "sh", "-c", "echo ready; read x")
 	p.expect("ready")
 	mustPrint(t, 0, "held", "status", "--url", url, "n")
-	mustPrint(t, 0, "let go", "break", "--yes", "--url", url, "n")
-	p.mustEnd(exitLost)
+	mustPrint(t, exitMisuse, "KILL", "break", "--yes", "--url", url, "n")
+	mustPrint(t, exitMisuse, "mysql", "list", "--url", url)
+	mustPrint(t, exitMisuse, "token", "bench", "--url", url+"?token_base=1")
+	p.closeInput()
+	p.mustEnd(1)
 
 	start(t, url, "--skip-if-done=1h", "job", "--", "echo", "ran").expect("ran")
 	start(t, url, "--skip-if-done=1h", "--wait=1m", "job", "--", "false").mustEnd(0)

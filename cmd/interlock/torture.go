@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/torture"
 )
@@ -73,7 +72,7 @@ func newTorture(code *int) *cobra.Command {
 				return misuse{cmd, err}
 			}
 			r, err := torture.Run(ctx, o)
-			if errors.Is(err, lock.ErrInvalid) {
+			if isMisuse(err) {
 				return misuse{cmd, err}
 			}
 			if err != nil {
