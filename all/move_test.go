@@ -1,4 +1,4 @@
-package migrate_test
+package all_test
 
 import (
 	"context"
