@@ -2,6 +2,9 @@
 # exception.
 version: "2"
 
+run:
+  build-tags: [compat]
+
 linters:
   default: all
   disable:
@@ -55,7 +58,7 @@ linters:
     depguard:
       rules:
         library:
-          files: ["$all", "!$test", "!**/internal/testserver/*.go", "!**/internal/sim/*.go", "!**/internal/expect/*.go", "!**/internal/golden/*.go", "!**/examples/**"]
+          files: ["$all", "!$test", "!**/internal/testserver/*.go", "!**/internal/sim/*.go", "!**/internal/expect/*.go", "!**/internal/golden/*.go", "!**/examples/**", "!**/tools/containerctl/*.go"]
           deny:
             - {pkg: github.com/interlock-go/lock/internal/testserver, desc: for tests only}
             - {pkg: github.com/testcontainers, desc: "for tests only, through internal/testserver"}

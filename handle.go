@@ -216,11 +216,12 @@ func (h *Handle) errAt(now driver.Instant) error {
 	return ended
 }
 
-// Context returns a Context that ends with the lock, before anyone else can get it. It
+// Context returns a Context that ends with the lock, before it expires at the store. It
 // has the values of Acquire's ctx, but not its cancellation. Its cause (see
 // [context.Cause]) is then a [*LostError], ErrReleased or ErrClosed.
 //
-// It can end late in two cases. After the process was stopped or the machine suspended,
+// It can end late in three cases. If the store loses the lock, the next renewal finds
+// that out. After the process was stopped or the machine suspended,
 // Err is right at once, but the Context takes up to one second, or a tenth of the TTL if
 // that is less. Postgres and MySQL free a lock when its connection breaks, and the holder
 // may not notice the break at once: their pages say how late it can be.
