@@ -22,6 +22,7 @@ import (
 const (
 	parentURLEnv = "INTERLOCK_PARENT_URL"
 	parentKeyEnv = "INTERLOCK_PARENT_KEY_FILE"
+	hiddenURLEnv = "INTERLOCK_URL_HIDDEN" // set if parentURLEnv stands for LOCK_URL
 	keySize      = 32
 )
 
@@ -29,7 +30,7 @@ const (
 func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) {
 	env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_URL", parentURLEnv, parentKeyEnv}, name)
+		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_URL", parentURLEnv, parentKeyEnv, hiddenURLEnv}, name)
 	})
 	env = append(env, "LOCK_NAME="+h.Name(), "LOCK_SLOT="+strconv.Itoa(h.Slot()))
 	if token, ok := h.Token(); ok {
@@ -39,8 +40,15 @@ func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) 
 	switch {
 	case o.exportURL:
 		return append(env, "LOCK_URL="+o.url), func() {}
+	case url == "" && os.Getenv(hiddenURLEnv) != "": // like LOCK_URL, it outlasts this run's --url
+		for _, name := range []string{parentURLEnv, parentKeyEnv, hiddenURLEnv} {
+			env = append(env, name+"="+os.Getenv(name))
+		}
+		return env, func() {}
 	case url == "":
 		url, variable = o.url, parentURLEnv
+	case hasPassword(url):
+		env = append(env, hiddenURLEnv+"=1")
 	}
 	if !hasPassword(url) {
 		return append(env, variable+"="+url), func() {}
