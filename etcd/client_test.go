@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -233,4 +234,29 @@ func TestOpenWaitsForOneSlowLogin_Long(t *testing.T) {
 	if _, err := lock.Open(ctx, "etcd://app:secret@"+listener.Addr().String()); !errors.Is(err, lock.ErrUnavailable) || ctx.Err() != nil {
 		t.Errorf("without a server: %v, want ErrUnavailable well before the login's timeout", err)
 	}
+}
+
+// A login for each new stream would keep a busy server busy for ever.
+func TestStreamsNeedNoLogin(t *testing.T) {
+	t.Parallel()
+	e := withUsers(t, "--bcrypt-cost=4")
+	_, proxy := proxied(t, e)
+	l := openURL(t, "etcd://"+url.UserPassword("app", hard).String()+"@"+proxy.Addr()+"/app")
+	h := acquire(t, l, "n")
+	proxy.Cut()
+	must(t, h.Confirm(t.Context()))
+	if _, err := l.Acquire(t.Context(), "n", lock.MaxWait(time.Second)); err == nil { // opens a watch
+		t.Fatal("two holders")
+	}
+	if n := loginsAt(t, e); n != 1 {
+		t.Errorf("%d logins, want 1", n)
+	}
+}
+
+func TestRenewalAfterTheTokenExpired(t *testing.T) {
+	t.Parallel()
+	e := withUsers(t, "--bcrypt-cost=4", "--auth-token-ttl=2")
+	h := acquire(t, openURL(t, "etcd://"+url.UserPassword("app", hard).String()+"@"+e.Addrs()[0]+"/app"), "n")
+	time.Sleep(4 * time.Second)
+	must(t, h.Confirm(t.Context()))
 }

@@ -18,7 +18,8 @@ func TestConformance(t *testing.T) {
 }
 
 func TestConformanceOfCluster_Long(t *testing.T) {
-	runConformance(t, testserver.EtcdOptions{Own: true, Members: 3})
+	// The default timings, so that a busy machine causes no elections.
+	runConformance(t, testserver.EtcdOptions{Own: true, Members: 3, Args: []string{"--heartbeat-interval=100", "--election-timeout=1000"}})
 }
 
 func runConformance(t *testing.T, o testserver.EtcdOptions) {

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -23,9 +24,21 @@ import (
 type logins struct {
 	config clientv3.Config // without the user
 
-	mu       sync.Mutex
-	now      *entrance
-	loggedIn bool // a login has succeeded
+	mu    sync.Mutex
+	now   *entrance
+	token string // of the last successful login
+}
+
+type streamKey struct{}
+
+// forStream marks the context of a stream, which then reuses the last token. The client would
+// log in for each stream. Streams are replaced when the servers are slow, and those logins
+// would keep them slow. If the token has expired, the next unary request replaces it.
+func forStream(ctx context.Context) context.Context { return context.WithValue(ctx, streamKey{}, true) }
+
+// needsLogin reports whether the servers refused a request's token.
+func needsLogin(err error) bool {
+	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
 }
 
 type entrance struct {
@@ -45,10 +58,15 @@ func (l *logins) share(ctx context.Context, method string, req, reply any, conn 
 	opts = slices.DeleteFunc(slices.Clone(opts), func(o grpc.CallOption) bool { _, is := o.(grpc.PeerCallOption); return is })
 	l.mu.Lock()
 	cur := l.now
+	if cur == nil && l.token != "" && ctx.Value(streamKey{}) != nil {
+		defer l.mu.Unlock()
+		res.Token = l.token
+		return nil
+	}
 	if cur == nil {
 		cur = &entrance{done: make(chan struct{})}
 		l.now = cur
-		first := !l.loggedIn
+		first := l.token == ""
 		go func() {
 			// Other requests wait for this login too, so it outlives the first one's ctx.
 			ctx, cancel := loginContext(context.WithoutCancel(ctx), conn, first)
@@ -70,7 +88,7 @@ func (l *logins) share(ctx context.Context, method string, req, reply any, conn 
 				cur.token, cur.err = l.afresh(ctx, req.(*pb.AuthenticateRequest))
 			}
 			l.mu.Lock()
-			l.now, l.loggedIn = nil, l.loggedIn || cur.err == nil
+			l.now, l.token = nil, cmp.Or(cur.token, l.token)
 			l.mu.Unlock()
 			close(cur.done)
 		}()
@@ -85,44 +103,48 @@ func (l *logins) share(ctx context.Context, method string, req, reply any, conn 
 	}
 }
 
-// firstLoginTimeout allows for many clients that start at once. No lock depends on it yet.
-const firstLoginTimeout = 30 * time.Second
+// loginTimeout allows for many clients that log in at once. A server finishes checking a
+// password even if the client has given up.
+const loginTimeout = 30 * time.Second
 
-// loginContext bounds a login. The first one gets more time, provided that there is a
+// loginContext bounds a login. The first one, for which Open waits, also ends if there is no
 // connection soon after the first dial's timeout.
 func loginContext(ctx context.Context, conn *grpc.ClientConn, first bool) (context.Context, context.CancelFunc) {
-	if !first {
-		return context.WithTimeout(ctx, patience)
-	}
-	ctx, cancel := context.WithTimeout(ctx, firstLoginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	check := time.AfterFunc(dialTimeout+2*time.Second, func() {
-		if conn.GetState() != connectivity.Ready {
+		if first && conn.GetState() != connectivity.Ready {
 			cancel()
 		}
 	})
 	return ctx, func() { check.Stop(); cancel() }
 }
 
-// patiently logs in, and tries once more if no answer comes within loginTime: the server
-// may be frozen, and the client then asks the next one.
+// patiently logs in, and sends copies at growing intervals while no answer comes: the
+// server may be frozen, and the client then asks the next one.
 func patiently(ctx context.Context, login func() (string, error)) (string, error) {
-	answers := make(chan entrance, 2)
+	answers := make(chan entrance)
 	start := func() {
 		token, err := login()
-		answers <- entrance{token: token, err: err}
+		select {
+		case answers <- entrance{token: token, err: err}:
+		case <-ctx.Done():
+		}
 	}
 	go start()
 	late := time.NewTimer(loginTime)
 	defer late.Stop()
-	for open := 1; ; {
+	for open, pause := 1, loginTime; ; {
 		select {
 		case a := <-answers:
 			if open--; a.err == nil || open == 0 || ctx.Err() != nil {
 				return a.token, a.err
 			}
 		case <-late.C:
-			open++
+			open, pause = open+1, 3*pause
+			late.Reset(pause)
 			go start()
+		case <-ctx.Done():
+			return "", context.DeadlineExceeded
 		}
 	}
 }

@@ -57,14 +57,21 @@ func (st *store) keepAlive(ctx context.Context, l *lease) (*beat, error) {
 		if st.leases == nil {
 			return st.keepAliveOnce(ctx, l.id)
 		}
-		for {
+		for refreshed := false; ; {
 			s, fresh := st.stream(last.Load())
 			last.Store(s)
 			b, err := s.ask(ctx, int64(l.id))
+			if needsLogin(err) && !refreshed {
+				refreshed = true
+				if _, _, err := st.readKeys(ctx); err != nil { // makes the client log in: see forStream
+					return nil, err
+				}
+				continue
+			}
 			if err == nil || fresh || ctx.Err() != nil {
 				return b, err
 			}
-			// The stream is an old one, whose login may have expired: try a new one.
+			// The stream is an old one, which may have broken: try a new one.
 		}
 	})
 	switch {
@@ -111,7 +118,7 @@ func (st *store) stream(silent *pulseStream) (s *pulseStream, fresh bool) {
 		}
 		time.AfterFunc(patience, cur.end) // it may still answer
 	}
-	ctx, cancel := context.WithCancel(st.life)
+	ctx, cancel := context.WithCancel(forStream(st.life))
 	s = &pulseStream{end: cancel, began: driver.Now(), opened: make(chan struct{})}
 	st.pulse.cur = s
 	st.bg.Go(func() { s.run(ctx, st.leases) })

@@ -198,7 +198,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 
 func parse(u *driver.URL) (clientv3.Config, Options) {
 	config := clientv3.Config{
-		Endpoints: u.Addrs("2379"), DialTimeout: firstLoginTimeout, // the client applies it only to its login
+		Endpoints: u.Addrs("2379"), DialTimeout: loginTimeout, // the client applies it only to its login
 		DialKeepAliveTime: 5 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
 		Logger: zap.NewNop(), // the errors contain what matters
 		TLS:    urltls.Config(u, "etcds"),

@@ -58,7 +58,7 @@ func (ws *watches) stream(st *store) *watchStream {
 	s := new(watchStream)
 	// The client opens a separate stream for each different metadata. The servers ignore
 	// this entry.
-	s.ctx = metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(st.life), "interlock-stream", rand.Text())
+	s.ctx = metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(forStream(st.life)), "interlock-stream", rand.Text())
 	s.ctx, s.end = context.WithCancel(s.ctx)
 	ws.cur = s
 	slow := ws.slow(st) + 2*ws.pause
