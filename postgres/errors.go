@@ -54,6 +54,11 @@ func isCode(err error, code string) bool {
 	return errors.As(err, &pg) && pg.Code == code
 }
 
+// isOutOfConnections reports whether the server or PgBouncer has reached its limit of clients.
+func isOutOfConnections(err error) bool {
+	return isCode(err, "53300") || isCode(err, "08P01") && strings.Contains(err.Error(), "max_client_conn")
+}
+
 // refusal adds advice to the error of a refused connection. It wraps
 // driver.ErrUnavailable only if the error may be temporary.
 func refusal(ctx context.Context, err error) error {

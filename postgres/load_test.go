@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/expect"
 	"github.com/interlock-go/lock/internal/testserver"
 )
 
@@ -43,6 +44,32 @@ func TestFiftyLockersLeaveConnectionsForTheWork_Long(t *testing.T) {
 func TestTwelveLockersBehindADefaultPooler(t *testing.T) {
 	s := own(t)
 	queueAndWork(t, s, testserver.NeedPgBouncer(t, s, "session", "default_pool_size = 20").URL(), 12)
+}
+
+func TestWaiterYieldsItsSessionBehindAFullPooler(t *testing.T) {
+	s := own(t)
+	admin := poolOf(t, s.URL())
+	url := testserver.NeedPgBouncer(t, s, "session", "max_client_conn = 4").URL()
+	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	must(t, err)
+	l := openURL(t, url)
+	waiter := expect.InBackground(t, l, "n")
+	within(t, 30*time.Second, "the waiter blocks, and the pooler is full", func() bool {
+		pids, err := locked(t.Context(), admin, "n")
+		must(t, err)
+		if len(pids) < 2 {
+			return false
+		}
+		conn, err := pgx.Connect(t.Context(), url)
+		if err == nil {
+			t.Cleanup(func() { conn.Close(t.Context()) })
+		}
+		return err != nil
+	})
+	_, err = l.TryAcquire(t.Context(), "other")
+	must(t, err)
+	must(t, h.Release(t.Context()))
+	expect.Next(t, "the waiter", waiter)
 }
 
 func queueAndWork(t *testing.T, s server, url string, n int) {

@@ -127,7 +127,7 @@ func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, e
 		var err error
 		if d == nil || d.err == nil {
 			d, err = p.dial(ttl)
-		} else if !isCode(d.err, "53300") || !slices.ContainsFunc(p.sessions, func(s *session) bool { return s.ttl == ttl && s.role == roleWaiting }) {
+		} else if !isOutOfConnections(d.err) || !slices.ContainsFunc(p.sessions, func(s *session) bool { return s.ttl == ttl && s.role == roleWaiting }) {
 			err = d.err
 		}
 		if err != nil {
