@@ -62,8 +62,8 @@ func TestCleanupSparesTheNextAttempt_Long(t *testing.T) {
 }
 
 // Whatever is late, on whichever way to a server, there is one holder.
+// It runs alone: its load would starve the other tests with short timeouts.
 func TestOneHolderWhateverIsLate_Long(t *testing.T) {
-	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
