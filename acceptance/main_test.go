@@ -77,8 +77,8 @@ type semaphore chan struct{}
 var (
 	startups = make(semaphore, 2) // a server starts
 	bursts   = make(semaphore, 3) // a few processes work for a few seconds
-	queues   = make(semaphore, 2) // hundreds of commands run
-	loads    = make(semaphore, 4) // bench or torture runs
+	queues   = make(semaphore, 1) // hundreds of commands run
+	loads    = make(semaphore, 3) // bench or torture runs
 )
 
 func (s semaphore) do(work func()) {

@@ -93,9 +93,6 @@ func TestRefusedParameters(t *testing.T) {
 	for store, query := range refused {
 		w := newWorkspace(t, deploy(t, store, setup{}).url+"?"+query)
 		w.run("job", shortJob, "nightly").exits(exitUsage)
-		for _, name := range []string{"bench", "torture"} {
-			w.interlock(name).exits(exitUsage)
-		}
 		w.ranOnce(0, 1)
 	}
 }

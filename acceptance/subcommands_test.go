@@ -145,5 +145,5 @@ func checkBench(w *workspace, v variant) {
 }
 
 func checkTorture(w *workspace, v variant) {
-	loads.do(func() { w.interlock("torture", "--for", "1s").exits(0).prints(v.store) })
+	loads.do(func() { w.interlock("torture", "--for", "3s").exits(0).prints(v.store) })
 }
