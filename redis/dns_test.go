@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -93,5 +94,28 @@ func TestBusyLockerFollowsAMovedName_Long(t *testing.T) {
 	must(t, h.Release(ctx))
 	if admin.Exists(ctx, lockKey).Val() != 0 {
 		t.Error("the release went to the old master")
+	}
+}
+
+func TestMasterIsNotLeftForAnUnusableServer(t *testing.T) {
+	master := startServer(t)
+	for i, args := range [][]string{{"--replicaof", master.Host(), strconv.Itoa(master.Port())}, {"--requirepass", "pw"}} {
+		other := startServer(t, args...)
+		var dials atomic.Int32
+		l := lockerOn(t, goredis.NewClient(&goredis.Options{
+			Addr: master.Addr(), PoolSize: 1, ConnMaxLifetime: 100 * time.Millisecond,
+			Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if dials.Add(1) > 1 {
+					addr = other.Addr()
+				}
+				return new(net.Dialer).DialContext(ctx, network, addr)
+			},
+		}))
+		h, err := l.Acquire(t.Context(), strconv.Itoa(i))
+		must(t, err)
+		within(t, 20*time.Second, "three attempts to reconnect", func() bool {
+			must(t, h.Confirm(t.Context()))
+			return dials.Load() > 3
+		})
 	}
 }

@@ -24,7 +24,7 @@ func (s *store) fit(ctx context.Context, o Options) error {
 	s.cluster = mode == "cluster" || mode == "" && isCluster
 	if mode == "" && !isCluster {
 		var role string
-		if mode, role = hello(ctx, s.client); role == "replica" && mode != "cluster" {
+		if mode, role = redisserver.Hello(ctx, s.client); role == "replica" && mode != "cluster" {
 			return fmt.Errorf("%w: the server is a replica, which takes no locks: name its master, or the Sentinels that know it", driver.ErrUnavailable)
 		}
 	}
@@ -63,17 +63,6 @@ func (s *store) fit(ctx context.Context, o Options) error {
 	}
 	s.mute, err = redisserver.CheckRights(ctx, s.client, o.Prefix, s.channels, o.Counter)
 	return err
-}
-
-// hello returns the server's mode and role from HELLO, which needs no permission. Both are
-// empty if the server does not answer it, as before Redis 6.2.
-func hello(ctx context.Context, client goredis.UniversalClient) (mode, role string) {
-	cmd := goredis.NewMapStringInterfaceCmd(ctx, "hello")
-	if client.Process(ctx, cmd) == nil {
-		mode, _ = cmd.Val()["mode"].(string)
-		role, _ = cmd.Val()["role"].(string)
-	}
-	return mode, role
 }
 
 // checkClient refuses a user's client that is closed, or that may spread keys over independent

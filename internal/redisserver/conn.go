@@ -62,6 +62,18 @@ func connect(ctx context.Context, o goredis.Options, hooks []goredis.Hook, refus
 	return c, nil
 }
 
+// checkMaster returns an error if the server cannot take over from a working connection: it is a
+// replica, is still loading, or wants a password.
+func (c *conn) checkMaster(ctx context.Context) error {
+	if _, role := Hello(ctx, c.client); role == "replica" {
+		return errors.New("the server is a replica")
+	}
+	if err := c.client.Eval(ctx, "return 1", nil).Err(); !Answered(err) || turnedAway(err) {
+		return err
+	}
+	return nil
+}
+
 func dialWithHooks(ctx context.Context, o *goredis.Options, hooks []goredis.Hook) (net.Conn, error) {
 	dial := goredis.DialHook(o.Dialer)
 	for _, hook := range slices.Backward(hooks) {

@@ -300,7 +300,13 @@ func (p *Pool) startConnect(replace bool) *attempt {
 		ctx, cancel := context.WithTimeout(p.life, connectTimeout)
 		defer cancel()
 		stop := context.AfterFunc(ctx, func() { finish(nil, errConnectTimeout) }) // a callback may never return
-		if c, err := connect(ctx, p.options, p.hooks(), p.refuseEviction); stop() {
+		c, err := connect(ctx, p.options, p.hooks(), p.refuseEviction)
+		if err == nil && replace {
+			if err = c.checkMaster(ctx); err != nil {
+				c.close()
+			}
+		}
+		if stop() {
 			finish(c, err)
 		} else if err == nil {
 			c.close()

@@ -29,6 +29,17 @@ func Mode(info string) string {
 	return cmp.Or(InfoField(info, "redis_mode"), InfoField(info, "server_mode"))
 }
 
+// Hello returns the server's mode and role from HELLO, which needs no permission. Both are
+// empty if the server does not answer it, as before Redis 6.2.
+func Hello(ctx context.Context, client goredis.UniversalClient) (mode, role string) {
+	cmd := goredis.NewMapStringInterfaceCmd(ctx, "hello")
+	if client.Process(ctx, cmd) == nil {
+		mode, _ = cmd.Val()["mode"].(string)
+		role, _ = cmd.Val()["role"].(string)
+	}
+	return mode, role
+}
+
 // CheckEviction returns an error if INFO says that the server may evict locks. It does
 // not look at the memory limit, which can be set later.
 func CheckEviction(info string) error {
