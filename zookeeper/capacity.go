@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/go-zookeeper/zk"
+
 	"github.com/interlock-go/lock/internal/ttlclass"
 )
 
@@ -99,7 +101,7 @@ func (s *session) takeContainers() []string {
 func (s *session) sendDeletes(containers []string) (last *call) {
 	if l, _ := s.now(); l != nil {
 		for _, path := range containers {
-			last = l.send(opDelete, packet{}.text(path).int(anyVersion), nil)
+			last = l.send(nil, func(c *zk.Conn) error { return c.Delete(path, anyVersion) })
 		}
 	}
 	return last

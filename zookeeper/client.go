@@ -357,7 +357,7 @@ func (c *client) end(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		if l.send(opClose, nil, nil).wait(ctx) == nil {
+		if l.closeSession().wait(ctx) == nil {
 			select {
 			case <-l.ctx.Done(): // until then the connection counts towards maxClientCnxns
 			case <-time.After(4 * brief):

@@ -77,8 +77,3 @@ func adminOf(t testing.TB, z *testserver.ZooKeeper) (c *zk.Conn, done func()) {
 	within(t, waitLimit, "the admin has a session", func() bool { return c.State() == zk.StateHasSession })
 	return c, c.Close
 }
-
-// silent is the admin's logger.
-type silent struct{}
-
-func (silent) Printf(string, ...any) {}

@@ -1,5 +1,5 @@
-// Package zookeeper keeps locks in ZooKeeper 3.5 or newer, on one server or an
-// ensemble. Its fencing tokens have the strongest level:
+// Package zookeeper keeps locks in ZooKeeper 3.5 or newer, over github.com/go-zookeeper/zk,
+// on one server or an ensemble. Its fencing tokens have the strongest level:
 // [lock.FencingConsensus].
 //
 //	import _ "github.com/interlock-go/lock/zookeeper"

@@ -128,7 +128,7 @@ func (c *client) greet(conn net.Conn, server endpoint, limit time.Duration) (*li
 		return nil, errors.Join(err, conn.Close())
 	}
 	c.st.resolver.prefer(server)
-	return newLink(c, conn, server, since, g.timeout), nil
+	return newLink(c, conn, server, since, g), nil
 }
 
 // begun records the new session of a greeting. It returns false if the client was closed

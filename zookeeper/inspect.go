@@ -107,25 +107,6 @@ func (s *session) queue(ctx context.Context, name string) ([]seat, error) {
 	return all, nil
 }
 
-// gets reads many nodes in one round trip. A missing node is a zero node.
-func (s *session) gets(ctx context.Context, parent string, names []string) ([]node, error) {
-	calls := make([]*call, len(names))
-	for i, name := range names {
-		var err error
-		if calls[i], err = s.begin(ctx, opGetData, packet{}.text(parent+"/"+name).flag(false)); err != nil {
-			return nil, err
-		}
-	}
-	all := make([]node, len(names))
-	for i, c := range calls {
-		a, err := s.finished(ctx, c)
-		if all[i], err = read(a, err, readNode); err != nil && !errors.Is(err, zk.ErrNoNode) {
-			return nil, err
-		}
-	}
-	return all, nil
-}
-
 // List implements [driver.Inspector].
 func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	return func(yield func(driver.Entry, error) bool) {

@@ -1,11 +1,14 @@
 package zookeeper
 
 import (
-	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"time"
+
+	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -20,9 +23,13 @@ type link struct {
 	ctx    context.Context // ends when it is broken
 	cancel context.CancelFunc
 	wake   chan struct{} // buffered: there is something to write
+	zk     *zk.Conn      // encodes requests and decodes replies: see guard
+
+	sending sync.Mutex // held until the library has encoded a request
 
 	mu       sync.Mutex
 	err      error // why it is broken
+	encoding *call // the request that the library is encoding
 	out      []byte
 	calls    []*call              // unanswered requests, the oldest first
 	pinged   driver.Instant       // when the oldest unanswered ping was sent; zero if there is none
@@ -32,12 +39,17 @@ type link struct {
 
 // call is a request, and then its answer.
 type call struct {
-	xid   int32
-	op    int32
-	at    driver.Instant // when it was sent, or just before
-	done  chan struct{}
-	reply *answer
-	err   error
+	xid  int32
+	op   int32
+	at   driver.Instant // when it was sent, or just before
+	done chan struct{}
+	err  error
+
+	// For a request of the library:
+	queued  chan struct{} // closed when the request has its place in the order
+	libXID  int32         // its number there
+	watch   *notice       // see send
+	failure error         // what the server answered; guarded by link.mu
 }
 
 // notice reports that a watched node was changed or deleted, or that the watch has ended.
@@ -47,14 +59,14 @@ type notice struct {
 	came chan struct{} // closed in each of these cases
 }
 
-func newLink(c *client, conn net.Conn, server endpoint, since driver.Instant, timeout time.Duration) *link {
+func newLink(c *client, conn net.Conn, server endpoint, since driver.Instant, g greeting) *link {
 	l := &link{c: c, conn: conn, server: server, since: since, wake: make(chan struct{}, 1), watches: make(map[string][]*notice)}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
 	context.AfterFunc(l.ctx, func() { l.fail(errClosed) })
-	c.st.bg.Go(l.read)
+	l.zk = l.startLibrary(g)
 	// Pings show when a server is frozen. They are frequent enough that a waiter does not
 	// miss a free lock for long.
-	c.st.bg.Go(func() { l.write(min(timeout/4, time.Second)) })
+	c.st.bg.Go(func() { l.write(min(g.timeout/4, time.Second)) })
 	return l
 }
 
@@ -70,8 +82,10 @@ func (l *link) fail(err error) {
 	l.cancel()
 	l.conn.Close()
 	for _, c := range calls {
-		c.err = err
-		close(c.done)
+		if c.queued == nil { // the library ends the others
+			c.err = err
+			close(c.done)
+		}
 	}
 	for _, ns := range watches {
 		for _, n := range ns {
@@ -96,20 +110,64 @@ func (l *link) useful() bool {
 	return l.answered
 }
 
-// send sends a request. If n is not nil, the request sets a watch that notifies n.
-func (l *link) send(op int32, body packet, n *notice) *call {
-	c := &call{at: driver.Now(), done: make(chan struct{})}
+// send makes one call of the library in the background. It returns once the request is
+// queued, so that no later request overtakes it, even if its caller gives up. If n is not
+// nil the request, a read, sets a watch that notifies n.
+func (l *link) send(n *notice, do func(*zk.Conn) error) *call {
+	l.sending.Lock()
+	defer l.sending.Unlock()
+	c := &call{at: driver.Now(), done: make(chan struct{}), queued: make(chan struct{}), watch: n}
+	l.mu.Lock()
+	l.encoding = c
+	l.mu.Unlock()
+	go func() {
+		defer close(c.done)
+		err := do(l.zk)
+		broken := errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrClosing) || errors.Is(err, errNonsense)
+		if broken {
+			l.fail(err)
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if c.err = cmp.Or(c.failure, err); broken {
+			c.err = l.err
+		}
+	}()
+	select {
+	case <-c.queued:
+	case <-c.done:
+	}
+	return c
+}
+
+// forward queues the request that the library has encoded for send.
+func (l *link) forward(xid, op int32, body packet) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
-		c.err = l.err
-		close(c.done)
-		return c
+		return
 	}
-	if n != nil {
+	c := l.encoding
+	if n := c.watch; n != nil {
+		body = body[: len(body)-1 : len(body)-1].flag(true) // the last field of a read
 		l.watches[n.path] = append(l.watches[n.path], n)
 	}
+	c.libXID = xid
 	l.enqueue(c, op, body)
+	close(c.queued)
+}
+
+// closeSession sends the request that ends the session. zk.Conn.Close would not tell
+// whether it succeeded.
+func (l *link) closeSession() *call {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c := &call{at: driver.Now(), done: make(chan struct{}), err: l.err}
+	if l.err != nil {
+		close(c.done)
+	} else {
+		l.enqueue(c, opClose, nil)
+	}
 	return c
 }
 
@@ -175,27 +233,14 @@ func (l *link) write(idle time.Duration) {
 	}
 }
 
-func (l *link) read() {
-	r := bufio.NewReader(l.conn)
-	for {
-		a, err := readFrame(r)
-		if err == nil {
-			err = l.take(a)
-		}
-		if err != nil {
-			l.fail(err)
-			return
-		}
-	}
-}
-
-// take passes an answer to its call, or an event to its notices.
-func (l *link) take(a *answer) error {
+// take passes an answer to its call, or an event to its notices. It returns the frame
+// for the library, if any.
+func (l *link) take(a *answer) ([]byte, error) {
 	xid := a.int()
 	a.long() // the last transaction that the server knows
 	code := a.int()
 	if a.bad {
-		return errNonsense
+		return nil, errNonsense
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -205,32 +250,42 @@ func (l *link) take(a *answer) error {
 		a.int() // the session's state
 		path := a.text()
 		if a.bad {
-			return errNonsense
+			return nil, errNonsense
 		}
 		for _, n := range l.watches[path] {
 			close(n.came)
 		}
 		delete(l.watches, path)
-		return nil
+		return nil, nil
 	case xid == xidPing:
 		l.pinged = driver.Instant{}
-		return nil
+		return nil, nil
 	case xid < 0: // the answer to the credentials: see there
-		return nil
+		return nil, nil
 	case len(l.calls) == 0 || l.calls[0].xid != xid:
-		return errNonsense
+		return nil, errNonsense
 	}
 	c := l.calls[0]
+	var body []byte
+	failure := code
+	if code == 0 {
+		if body, failure = a.validate(c.op); a.bad {
+			return nil, errNonsense
+		}
+	}
 	l.calls = l.calls[1:]
 	l.answered = true
 	if c.op == opClose && code == 0 {
 		l.c.closed.Store(true)
 	}
 	l.c.st.pace.took(driver.Now().Sub(c.at))
-	a.sent, a.l = c.at, l
-	c.reply, c.err = a, codeError(code)
+	if c.queued != nil {
+		c.failure = codeError(failure)
+		return append(packet{}.int(c.libXID).long(0).int(code), body...).frame(), nil
+	}
+	c.err = codeError(code)
 	close(c.done)
-	return nil
+	return nil, nil
 }
 
 // wait waits for the answer, until ctx ends or patience is over.

@@ -129,10 +129,10 @@ func (p *place) take(ctx context.Context, c *driver.Claim) error {
 func (p *place) enqueue(ctx context.Context, c *driver.Claim) (alone bool, err error) {
 	st := p.s.st
 	p.data = strconv.FormatInt(c.TTL.Milliseconds(), 10) + " " + c.Owner
-	node := st.create(p.parent+"/"+nodeName(p.id, p.s.id, p.others), p.data, flagSequential)
+	node := st.create(p.parent+"/"+nodeName(p.id, p.s.id, p.others), p.data, zk.FlagEphemeralSequential)
 	// Create the queue together with its first node: the servers remove an empty container
 	// only if it has had children.
-	queue := st.create(p.parent, "", flagContainer)
+	queue := st.create(p.parent, "", zk.FlagContainer)
 	missing := false
 	for range 10 {
 		ops := []op{node, write(p.parent, "", anyVersion)}

@@ -11,14 +11,87 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// do sends a request and returns the answer. If it fails without an answer (see
-// answered), the request may still be carried out.
-func (s *session) do(ctx context.Context, op int32, body packet) (*answer, error) {
-	c, err := s.begin(ctx, op, body)
-	if err != nil {
-		return nil, err
+// request is one call of the library.
+type request[T any] func(*zk.Conn) (T, error)
+
+// pending is a request that was sent. value may be read once it is answered.
+type pending[T any] struct {
+	*call
+	l     *link
+	value T
+}
+
+// begin sends a request without waiting for the answer. If n is not nil, the request sets
+// a watch that notifies n.
+func (r request[T]) begin(ctx context.Context, s *session, n *notice) (*pending[T], error) {
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
-	return s.finished(ctx, c)
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	l, err := s.linked(ctx, false)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+	}
+	p := &pending[T]{l: l}
+	p.call = l.send(n, func(c *zk.Conn) (err error) {
+		p.value, err = r(c)
+		return err
+	})
+	return p, nil
+}
+
+// await waits for the answer. If it fails without one (see answered), the request may
+// still be carried out.
+func (p *pending[T]) await(ctx context.Context, s *session) (none T, _ error) {
+	err := p.wait(ctx)
+	if !answered(err) {
+		return none, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+	}
+	s.heard(p.at, p.l, err == nil && (p.op == opMulti || p.op == opDelete))
+	return p.value, err
+}
+
+func (r request[T]) do(ctx context.Context, s *session) (none T, _ error) {
+	p, err := r.begin(ctx, s, nil)
+	if err != nil {
+		return none, err
+	}
+	return p.await(ctx, s)
+}
+
+// watch is do with a notice of the next change at path. The caller drops the notice when
+// it no longer needs it.
+func (r request[T]) watch(ctx context.Context, s *session, path string) (none T, _ *notice, _ error) {
+	n := &notice{path: path, came: make(chan struct{})}
+	p, err := r.begin(ctx, s, n)
+	if err != nil {
+		return none, nil, err
+	}
+	n.l = p.l
+	value, err := p.await(ctx, s)
+	if err != nil {
+		n.drop()
+		return none, nil, err
+	}
+	return value, n, nil
+}
+
+// readAll reads many nodes in one round trip. A missing node has a zero value.
+func readAll[T any](ctx context.Context, s *session, paths []string, read func(string) request[T]) (all []T, err error) {
+	sent := make([]*pending[T], len(paths))
+	for i, path := range paths {
+		if sent[i], err = read(path).begin(ctx, s, nil); err != nil {
+			return nil, err
+		}
+	}
+	all = make([]T, len(paths))
+	for i, p := range sent {
+		if all[i], err = p.await(ctx, s); err != nil && !errors.Is(err, zk.ErrNoNode) {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 // steady calls do, which makes several reads, and fails if the connection changed
@@ -37,75 +110,11 @@ func (s *session) steady(ctx context.Context, do func() error) error {
 	return nil
 }
 
-// begin sends a request without waiting for the answer.
-func (s *session) begin(ctx context.Context, op int32, body packet) (*call, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+func statOf(s *zk.Stat) stat {
+	if s == nil {
+		return stat{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	l, err := s.linked(ctx, false)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-	}
-	return l.send(op, body, nil), nil
-}
-
-// finished waits for the answer.
-func (s *session) finished(ctx context.Context, c *call) (*answer, error) {
-	err := c.wait(ctx)
-	if !answered(err) {
-		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-	}
-	s.heard(c.reply, false)
-	return c.reply, err
-}
-
-// read returns the content of an answer, or errNonsense if that is malformed.
-func read[T any](a *answer, err error, get func(*answer) T) (T, error) {
-	var got T
-	if err != nil {
-		return got, err
-	}
-	if got = get(a); a.bad {
-		return got, a.nonsense()
-	}
-	return got, nil
-}
-
-// nonsense closes the connection to a server that sent a malformed answer.
-func (a *answer) nonsense() error {
-	a.l.fail(errNonsense)
-	return fmt.Errorf("%w: %w", driver.ErrUnavailable, errNonsense)
-}
-
-func (s *session) stat(ctx context.Context, path string) (stat, error) {
-	a, err := s.do(ctx, opExists, packet{}.text(path).flag(false))
-	return read(a, err, (*answer).stat)
-}
-
-// stats returns the stats of many nodes in one round trip. A missing node has a zero stat.
-func (s *session) stats(ctx context.Context, paths []string) ([]stat, error) {
-	calls := make([]*call, len(paths))
-	for i, path := range paths {
-		var err error
-		if calls[i], err = s.begin(ctx, opExists, packet{}.text(path).flag(false)); err != nil {
-			return nil, err
-		}
-	}
-	all := make([]stat, len(paths))
-	for i, c := range calls {
-		a, err := s.finished(ctx, c)
-		if all[i], err = read(a, err, (*answer).stat); err != nil && !errors.Is(err, zk.ErrNoNode) {
-			return nil, err
-		}
-	}
-	return all, nil
-}
-
-func (s *session) children(ctx context.Context, path string) ([]string, error) {
-	a, err := s.do(ctx, opChildren, packet{}.text(path).flag(false))
-	return read(a, err, (*answer).texts)
+	return stat{created: s.Czxid, changed: s.Mzxid, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner, children: s.NumChildren}
 }
 
 // node is a node's content and stat.
@@ -114,84 +123,87 @@ type node struct {
 	stat
 }
 
-func readNode(a *answer) node { return node{a.text(), a.stat()} }
-
-func (s *session) get(ctx context.Context, path string) (node, error) {
-	a, err := s.do(ctx, opGetData, packet{}.text(path).flag(false))
-	return read(a, err, readNode)
+func getStat(path string) request[stat] {
+	return func(c *zk.Conn) (stat, error) {
+		_, s, err := c.Exists(path) // the link reports ErrNoNode
+		return statOf(s), err
+	}
 }
 
-// watch is get with a notice of the node's next change. The caller drops the notice when
-// it no longer needs it.
+func getNode(path string) request[node] {
+	return func(c *zk.Conn) (node, error) {
+		data, s, err := c.Get(path)
+		return node{string(data), statOf(s)}, err
+	}
+}
+
+func getChildren(path string) request[[]string] {
+	return func(c *zk.Conn) ([]string, error) {
+		names, _, err := c.Children(path)
+		return names, err
+	}
+}
+
+func (s *session) stat(ctx context.Context, path string) (stat, error) {
+	return getStat(path).do(ctx, s)
+}
+
+func (s *session) stats(ctx context.Context, paths []string) ([]stat, error) {
+	return readAll(ctx, s, paths, getStat)
+}
+
+func (s *session) get(ctx context.Context, path string) (node, error) {
+	return getNode(path).do(ctx, s)
+}
+
+func (s *session) gets(ctx context.Context, parent string, names []string) ([]node, error) {
+	return readAll(ctx, s, names, func(name string) request[node] { return getNode(parent + "/" + name) })
+}
+
+func (s *session) children(ctx context.Context, path string) ([]string, error) {
+	return getChildren(path).do(ctx, s)
+}
+
+// watch is get with a notice of the node's next change.
 func (s *session) watch(ctx context.Context, path string) (node, *notice, error) {
-	return watched(ctx, s, opGetData, path, readNode)
+	return getNode(path).watch(ctx, s, path)
 }
 
 // watchChildren is children with a notice of the next child that comes or goes.
 func (s *session) watchChildren(ctx context.Context, path string) ([]string, *notice, error) {
-	return watched(ctx, s, opChildren, path, (*answer).texts)
-}
-
-func watched[T any](ctx context.Context, s *session, op int32, path string, get func(*answer) T) (T, *notice, error) {
-	var none T
-	l, err := s.linked(ctx, false)
-	if err != nil {
-		return none, nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-	}
-	n := &notice{l: l, path: path, came: make(chan struct{})}
-	a, err := s.finished(ctx, l.send(op, packet{}.text(path).flag(true), n))
-	found, err := read(a, err, get)
-	if err != nil {
-		n.drop()
-		return none, nil, err
-	}
-	return found, n, nil
+	return getChildren(path).watch(ctx, s, path)
 }
 
 // delete deletes a node if it has this version, or anyVersion.
 func (s *session) delete(ctx context.Context, path string, version int32) error {
-	a, err := s.do(ctx, opDelete, packet{}.text(path).int(version))
-	if err == nil {
-		s.heard(a, true)
-	}
+	_, err := request[struct{}](func(c *zk.Conn) (struct{}, error) { return struct{}{}, c.Delete(path, version) }).do(ctx, s)
 	return err
 }
 
 // catchUp lets the connected server apply all earlier transactions.
 func (s *session) catchUp(ctx context.Context, path string) error {
-	_, err := s.do(ctx, opSync, packet{}.text(path))
+	_, err := request[string](func(c *zk.Conn) (string, error) { return c.Sync(path) }).do(ctx, s)
 	return err
 }
 
-// op is one operation of a transaction.
-type op struct {
-	kind int32
-	body packet
-}
+// op is one operation of a transaction, as zk.Conn.Multi takes it.
+type op = any
 
 func (st *store) create(path, data string, flags int32) op {
-	body := packet{}.text(path).text(data).int(int32(len(st.o.ACL)))
-	for _, acl := range st.o.ACL {
-		body = body.int(acl.Perms).text(acl.Scheme).text(acl.ID)
-	}
-	kind := int32(opCreate)
-	if flags == flagContainer {
-		kind = opContainer
-	}
-	return op{kind, body.int(flags)}
+	return &zk.CreateRequest{Path: path, Data: []byte(data), Acl: st.o.ACL, Flags: flags}
 }
 
 const anyVersion = -1
 
-func check(path string) op { return op{opCheck, packet{}.text(path).int(anyVersion)} }
+func check(path string) op { return checkVersion(path, anyVersion) }
 
 // checkVersion checks that a node still has this version.
 func checkVersion(path string, version int32) op {
-	return op{opCheck, packet{}.text(path).int(version)}
+	return &zk.CheckVersionRequest{Path: path, Version: version}
 }
 
 func write(path, data string, version int32) op {
-	return op{opSetData, packet{}.text(path).text(data).int(version)}
+	return &zk.SetDataRequest{Path: path, Data: []byte(data), Version: version}
 }
 
 // result is the result of an op: a created node's path, a written node's stat.
@@ -203,60 +215,28 @@ type result struct {
 
 // multi carries out all of ops, or none. It returns the error of the first that failed.
 func (s *session) multi(ctx context.Context, ops ...op) ([]result, error) {
-	var body packet
-	for _, o := range ops {
-		body = append(body.int(o.kind).flag(false).int(-1), o.body...)
-	}
-	a, err := s.do(ctx, opMulti, body.int(-1).flag(true).int(-1))
-	all, err := read(a, err, readResults)
-	if err != nil {
-		return nil, err
-	}
-	if len(all) != len(ops) {
-		return nil, a.nonsense()
-	}
-	for _, r := range all {
-		if r.err != nil {
-			return all, r.err
+	return request[[]result](func(c *zk.Conn) ([]result, error) {
+		responses, err := c.Multi(ops...)
+		if len(responses) != len(ops) && (err == nil || len(responses) > 0) {
+			return nil, errNonsense
 		}
-	}
-	s.heard(a, true)
-	return all, nil
-}
-
-func readResults(a *answer) (all []result) {
-	for {
-		kind, done := a.int(), a.flag()
-		a.int()
-		if done || a.bad {
-			return all
+		all := make([]result, len(responses))
+		for i, r := range responses {
+			all[i] = result{r.Error, r.String, statOf(r.Stat)}
 		}
-		var r result
-		switch kind {
-		case opError:
-			r.err = codeError(a.int())
-		case opCreate:
-			r.path = a.text()
-		case opCreate2, opContainer, opCreateTTL:
-			r.path, r.stat = a.text(), a.stat()
-		case opSetData:
-			r.stat = a.stat()
-		case opCheck, opDelete:
-		default:
-			a.take(-1)
-		}
-		all = append(all, r)
-	}
+		return all, err
+	}).do(ctx, s)
 }
 
 // makePath creates a node and its missing parents. Several clients may do so at once.
 func (s *session) makePath(ctx context.Context, path string) error {
-	_, err := s.do(ctx, opCreate, s.st.create(path, "", flagPlain).body)
+	create := request[string](func(c *zk.Conn) (string, error) { return c.Create(path, []byte{}, zk.FlagPersistent, s.st.o.ACL) })
+	_, err := create.do(ctx, s)
 	if errors.Is(err, zk.ErrNoNode) {
 		if err = s.makePath(ctx, path[:strings.LastIndexByte(path, '/')]); err != nil {
 			return err
 		}
-		_, err = s.do(ctx, opCreate, s.st.create(path, "", flagPlain).body)
+		_, err = create.do(ctx, s)
 	}
 	if err == nil || errors.Is(err, zk.ErrNodeExists) {
 		return nil

@@ -51,12 +51,12 @@ func (s *session) confirmed() driver.Instant {
 func (s *session) age() time.Duration { return driver.Now().Sub(s.confirmed()) }
 
 // heard records an answer. quorum is set if a quorum of the servers had to agree on it.
-func (s *session) heard(a *answer, quorum bool) {
+func (s *session) heard(sent driver.Instant, l *link, quorum bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.trust.answered(a.sent, driver.Now(), quorum)
+	s.trust.answered(sent, driver.Now(), quorum)
 	if quorum {
-		s.trust.greeted(a.l.since)
+		s.trust.greeted(l.since)
 	}
 }
 

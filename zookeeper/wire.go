@@ -8,8 +8,6 @@ import (
 	"math"
 
 	"github.com/go-zookeeper/zk"
-
-	"github.com/interlock-go/lock/driver"
 )
 
 // ZooKeeper's protocol consists of frames: a length, and a body of that length. All
@@ -43,12 +41,8 @@ const (
 	xidAuth  = -4
 )
 
-// Kinds of nodes.
-const (
-	flagPlain      = 0
-	flagSequential = 3 // and ephemeral
-	flagContainer  = 4
-)
+// statSize is the length of a node's stat.
+const statSize = 68
 
 // mostAnswer limits the length of an answer. The longest answer is a list of names, and
 // this limit has room for 100,000.
@@ -87,10 +81,8 @@ func (p packet) frame() []byte {
 // answer is the unread rest of a server's answer. It is not trusted: reading beyond its end
 // returns zero, and sets bad.
 type answer struct {
-	p    []byte
-	bad  bool
-	sent driver.Instant // when the request was sent
-	l    *link          // the connection on which it came
+	p   []byte
+	bad bool
 }
 
 var errNonsense = errors.New("this is not how a ZooKeeper server answers")
@@ -131,20 +123,7 @@ func (a *answer) text() string {
 	return ""
 }
 
-func (a *answer) texts() []string {
-	n := int(a.int())
-	if n > len(a.p)/4 { // each text has at least its length
-		a.take(-1)
-	}
-	var all []string
-	for range n {
-		if a.bad {
-			return nil
-		}
-		all = append(all, a.text())
-	}
-	return all
-}
+func (a *answer) skipString() { a.take(int(a.int())) }
 
 // stat has the fields of a node's stat that matter here.
 type stat struct {
@@ -154,19 +133,6 @@ type stat struct {
 	version  int32 // the number of writes
 	owner    int64 // its session, if it is ephemeral
 	children int32
-}
-
-func (a *answer) stat() (s stat) {
-	s.created, s.changed = a.long(), a.long()
-	a.long() // the time of its creation
-	s.mtime = a.long()
-	s.version = a.int()
-	a.take(4 + 4) // the versions of its children and its ACL
-	s.owner = a.long()
-	a.int() // the length of the data
-	s.children = a.int()
-	a.long() // the last change of the children
-	return s
 }
 
 // ephemeral reports whether the node ends with a session. A container has a special value

@@ -130,6 +130,8 @@ func TestServerTalksNonsense(t *testing.T) {
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
+	var connections atomic.Int64
+	running := make(chan struct{}, 5)
 	var wg sync.WaitGroup
 	for name, c := range map[string]struct {
 		greeting []byte
@@ -170,18 +172,28 @@ func TestServerTalksNonsense(t *testing.T) {
 					return c.answer(xid, op)
 				}
 			}
-			wg.Go(func() { t.Run(name, func(t *testing.T) { nonsense(t, c.greeting, answer) }) })
+			greet := func() []byte {
+				if c.answer != nil {
+					connections.Add(1)
+				}
+				return c.greeting
+			}
+			wg.Go(func() {
+				running <- struct{}{}
+				defer func() { <-running }()
+				t.Run(name, func(t *testing.T) { nonsense(t, greet, answer) })
+			})
 		}
 	}
 	wg.Wait()
 	runtime.ReadMemStats(&after)
-	if mb := (after.TotalAlloc - before.TotalAlloc) >> 20; mb > 20 {
+	if mb := (after.TotalAlloc - before.TotalAlloc) >> 20; int64(mb) > 20+3*connections.Load() { // zk.Conn has two buffers of 1.5 MB
 		t.Errorf("it cost %d MB", mb)
 	}
 }
 
-func nonsense(t *testing.T, greeting []byte, answer func(xid, op int32) []byte) {
-	addr := liar(t, func() []byte { return greeting }, answer)
+func nonsense(t *testing.T, greet func() []byte, answer func(xid, op int32) []byte) {
+	addr := liar(t, greet, answer)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	l, err := lock.Open(ctx, "zookeeper://"+addr+"?tick=200ms", lock.TTL(4*time.Second))
@@ -204,10 +216,8 @@ func TestAnswersOfAnything(t *testing.T) {
 				p[i] = byte(random.Uint32())
 			}
 		}
-		for _, read := range []func(*answer){
-			func(a *answer) { a.texts() }, func(a *answer) { readNode(a) }, func(a *answer) { readResults(a) },
-		} {
-			read(&answer{p: p})
+		for _, op := range []int32{opChildren, opGetData, opMulti} {
+			(&answer{p: p}).validate(op)
 		}
 	}
 }
@@ -227,7 +237,7 @@ func TestTryWhileTheConnectionChanges(t *testing.T) {
 		case opSync:
 			return append(frame(ok.text("/interlock")), frame(nil)...) // the second frame breaks the connection
 		case opChildren:
-			return frame(ok.int(1).text(seatOf("A") + "~0000000001"))
+			return frame(append(ok.int(1).text(seatOf("A")+"~0000000001"), stat(0, 1)...))
 		case opGetData:
 			return frame(append(ok.text("4000 old"), stat(7, 0)...))
 		}
