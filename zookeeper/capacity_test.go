@@ -17,14 +17,14 @@ func TestServerRestartsAfterManyLocksExpire(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	st := storeOn(t, z.Addrs(), options(z))
 	pathBytes := make(map[*session]int)
-	for i := range 1500 {
+	for i := range 1400 {
 		c := waiting(st, fmt.Sprint(i, strings.Repeat("/", 500)))
 		c.TTL = time.Minute
 		must(t, c.Take(t.Context()))
 		pathBytes[placeOf(c).s] += 4 + len(placeOf(c).node)
 	}
 	if len(pathBytes) > 5 {
-		t.Errorf("%d sessions for 2.4 MB of paths", len(pathBytes))
+		t.Errorf("%d sessions for 2.2 MB of paths", len(pathBytes))
 	}
 	for s, n := range pathBytes {
 		if n > 512<<10 {

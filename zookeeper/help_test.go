@@ -116,8 +116,11 @@ func await(ctx context.Context, st *store, c *expect.Claim) <-chan error {
 	got := make(chan error, 1)
 	go func() {
 		err := c.Take(ctx)
-		for errors.Is(err, expect.ErrHeld) && ctx.Err() == nil {
-			st.Wait(ctx, &c.Claim)
+		// Like package lock, it repeats a Take whose answer is late.
+		for (errors.Is(err, expect.ErrHeld) || errors.Is(err, errLate) || errors.Is(err, errBroken)) && ctx.Err() == nil {
+			if errors.Is(err, expect.ErrHeld) {
+				st.Wait(ctx, &c.Claim)
+			}
 			err = c.Take(ctx)
 		}
 		got <- err

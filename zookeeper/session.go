@@ -102,7 +102,8 @@ func (st *store) connect(ctx context.Context, ttl, least time.Duration) (*sessio
 	st.mu.Unlock()
 	patient, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if _, err := c.linked(patient, false); err != nil {
+	// The shortest session of Open may expire at once, but it has told its timeout.
+	if _, err := c.linked(patient, false); err != nil && !errors.Is(c.dead(), zk.ErrSessionExpired) {
 		if patient.Err() == nil {
 			st.drop(c)
 			return nil, mapped(err, "")

@@ -83,13 +83,13 @@ func TestTurnIsTakenOnce(t *testing.T) {
 	p := next.Data.(*place)
 	p.lookAhead(t.Context())
 	must(t, admin.Delete(p.node, waits))
-	before := p.node
+	before := p.zxid // the path may repeat, if the container was removed
 	must(t, holder.Free(t.Context()))
 	other := taken(t, st, "n")
 	if err := next.Take(t.Context()); err == nil {
 		t.Errorf("a waiter that was put out has the lock, beside %s", other.ID)
 	}
-	if p = next.Data.(*place); p.node == before || p.node == "" {
+	if p = next.Data.(*place); p.zxid == before || p.node == "" {
 		t.Errorf("it does not queue anew: its node is %q", p.node)
 	}
 	must(t, other.Free(t.Context()))
