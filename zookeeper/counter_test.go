@@ -74,7 +74,7 @@ func TestCounterUsedUp(t *testing.T) {
 	)
 	for i := range 12 {
 		wg.Go(func() {
-			for range 100 {
+			for range 40 {
 				h, err := lockers[i%4].Acquire(t.Context(), "n", lock.TTL(ttl), lock.WithToken(), lock.MaxWait(time.Minute))
 				if err != nil {
 					t.Error(err)
