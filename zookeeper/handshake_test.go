@@ -2,6 +2,7 @@ package zookeeper
 
 import (
 	"crypto/tls"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -44,5 +45,17 @@ func TestRequestNumbersContinueAfterAReconnect(t *testing.T) {
 		if l, _ := s.now(); l != nil {
 			l.fail(errBroken)
 		}
+	}
+}
+
+// The user may not create the prefix, and the connection breaks before Open learns that it exists.
+func TestUnansweredPrefixCheckIsNoRefusal(t *testing.T) {
+	t.Parallel()
+	addr := liar(t, func() []byte { return proper }, func(xid, op int32) []byte {
+		const noAuth = -102
+		return map[int32][]byte{opCreate: frame(ints(xid, 0, 1, noAuth)), opExists: frame(nil)}[op]
+	})
+	if _, err := lock.Open(t.Context(), "zookeeper://"+addr+"?tick=200ms"); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("%v, want ErrUnavailable", err)
 	}
 }

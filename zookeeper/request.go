@@ -243,8 +243,8 @@ func (s *session) makePath(ctx context.Context, path string) error {
 	}
 	if errors.Is(err, zk.ErrNoAuth) {
 		// The node may exist, and only its parent be forbidden.
-		if _, serr := s.stat(ctx, path); serr == nil {
-			return nil
+		if _, serr := s.stat(ctx, path); serr == nil || !answered(serr) {
+			return serr
 		}
 	}
 	return mapped(err, path)
