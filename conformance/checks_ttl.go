@@ -80,13 +80,20 @@ func badTTL(ctx context.Context, t *T) error {
 		return fmt.Errorf("without the option TTL the TTL is %v, at most %v is allowed", free.TTL(), g.MaxTTL)
 	}
 	c.free(free)
+	bad := []time.Duration{
+		0, -time.Second, 1, time.Microsecond, g.MinTTL - time.Millisecond, g.MinTTL - 1, g.MinTTL + 1, g.MinTTL + 1500*time.Microsecond,
+		g.MaxTTL + time.Millisecond, math.MaxInt64, math.MinInt64,
+	}
 	for tries := 3; ; tries-- { // a heartbeat may come in between, but not each time
 		var before int64
 		if p != nil {
 			before = t.settled(p)
 		}
-		if err := refusesTTLs(ctx, t, c, name, g); err != nil {
-			return err
+		for _, d := range bad {
+			_, err := c.acquire(ctx, name, lock.TTL(d))
+			t.wantIs(fmt.Sprintf("Acquire with TTL %v", d), err, lock.ErrInvalid)
+			_, err = c.try(name, lock.TTL(d))
+			t.wantIs(fmt.Sprintf("TryAcquire with TTL %v", d), err, lock.ErrInvalid)
 		}
 		if p == nil {
 			break
@@ -98,19 +105,7 @@ func badTTL(ctx context.Context, t *T) error {
 		}
 	}
 	c.mustBeFree(name, soon, "all acquisitions of it were refused")
-	return nil
-}
-
-// refusesTTLs asks for locks with TTLs that the store cannot honour.
-func refusesTTLs(ctx context.Context, t *T, c *client, name string, g lock.Guarantees) error {
-	for _, d := range []time.Duration{
-		0, -time.Second, 1, time.Microsecond, g.MinTTL - time.Millisecond, g.MinTTL - 1, g.MinTTL + 1, g.MinTTL + 1500*time.Microsecond,
-		g.MaxTTL + time.Millisecond, math.MaxInt64, math.MinInt64,
-	} {
-		_, err := c.acquire(ctx, name, lock.TTL(d))
-		t.wantIs(fmt.Sprintf("Acquire with TTL %v", d), err, lock.ErrInvalid)
-		_, err = c.try(name, lock.TTL(d))
-		t.wantIs(fmt.Sprintf("TryAcquire with TTL %v", d), err, lock.ErrInvalid)
+	for _, d := range bad {
 		if l, err := t.runner.subject.Open(ctx, t.runner.server.URL, lock.TTL(d)); err == nil {
 			l.Close()
 			return fmt.Errorf("Open took the option TTL(%v)", d)
