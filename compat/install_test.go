@@ -178,7 +178,7 @@ func checkDownloads(t *testing.T, v version) error {
 		return modules
 	}
 	useClone(t, dir, v)
-	addJob(t, dir, "redis", "redlock", "fence/redisfence", "fence/httpfence", "config", "leader", "locktest", "evaluate")
+	addJob(t, dir, "redis", "redlock", "fence/redisfence", "fence/httpfence", "config", "leader", "locktest", "evaluate", "migrate")
 	extra := downloads()
 
 	must(t, os.Remove(filepath.Join(dir, "imports.go")))
