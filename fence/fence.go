@@ -99,9 +99,9 @@ var (
 // digits and underscores, with an optional schema as in app.fence. Table panics for any
 // other name.
 //
-// On Postgres, a name without a schema also covers the tables of that name that other roles
-// have created in their schemas. If the caller may not use one of them, every method returns
-// [lock.ErrRefused]. A name with a schema means only that table.
+// On Postgres, a name without a schema is ambiguous if another role has a table of that name
+// in its own schema. Every method then returns [lock.ErrRefused]: see docs/fencing.md. A name
+// with a schema means only that table.
 func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 
 // IdleTimeout returns a copy of d with another limit on the pause between two statements of

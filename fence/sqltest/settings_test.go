@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -87,30 +88,38 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 		admin := connect(t, "pgx", p.URL())
 		exec(t, admin, "CREATE ROLE api LOGIN; CREATE ROLE worker LOGIN; CREATE SCHEMA AUTHORIZATION api; CREATE SCHEMA AUTHORIZATION worker")
 		as := func(role string) string { return "postgres://" + role + "@" + p.Addr() + "/postgres" }
-		followAdvice := func(err error) {
+		wantRefused := func(err error) {
 			t.Helper()
 			if !errors.Is(err, lock.ErrRefused) {
-				t.Fatalf("without rights on the other role's table: %v, want ErrRefused", err)
+				t.Fatalf("beside another role's table: %v, want ErrRefused", err)
 			}
-			_, grants, _ := strings.Cut(err.Error(), ": run ")
-			grants, _, _ = strings.Cut(grants, "; or")
-			exec(t, admin, grants)
 		}
 		api, worker := open(as("api")), open(as("worker"))
 		must(t, api.migrate())
-		followAdvice(worker.migrate())
-		must(t, worker.migrate())
+		wantRefused(worker.migrate())
 		must(t, api.raise(t, 6))
-		worker.refuses(t, 5)
+		wantRefused(worker.raise(t, 5))
 
-		// An earlier release creates a second table, and uses only that.
-		old := connect(t, "pgx", as("worker"))
-		exec(t, old, fence.Postgres.Schema()+"; INSERT INTO interlock_fence VALUES ('r', 8)")
+		// An earlier release creates a second table. Its owner's grant is no reason to trust it.
+		exec(t, connect(t, "pgx", as("worker")), fence.Postgres.Schema()+`; INSERT INTO interlock_fence VALUES ('r', 8);
+			GRANT USAGE ON SCHEMA worker TO api; GRANT ALL ON interlock_fence TO api`)
+		wantRefused(api.raise(t, 7))
 		must(t, sqlWriter(t, fence.Postgres.Table("api.interlock_fence"), connect(t, "pgx", as("api"))).raise(t, 7))
-		followAdvice(api.raise(t, 7))
+
+		exec(t, admin, "GRANT api TO worker")
 		api.refuses(t, 7)
 		must(t, api.raise(t, 9))
-		sqlWriter(t, fence.Postgres.Table("worker.interlock_fence"), old).refuses(t, 8)
+		sqlWriter(t, fence.Postgres.Table("worker.interlock_fence"), admin).refuses(t, 8)
+		exec(t, admin, "REVOKE api FROM worker; UPDATE worker.interlock_fence SET token = 11")
+
+		page, err := os.ReadFile("../../docs/fencing.md")
+		must(t, err)
+		_, merge, _ := strings.Cut(string(page), "```sql")
+		merge, _, _ = strings.Cut(merge, "```")
+		exec(t, admin, merge+"CREATE SCHEMA backup; CREATE TABLE backup.interlock_fence AS TABLE interlock_fence")
+		api.refuses(t, 10)
+		must(t, api.raise(t, 12))
+		worker.refuses(t, 11)
 	})
 }
 

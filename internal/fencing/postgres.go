@@ -16,10 +16,13 @@ import (
 // all tables of that name count, in an order that cannot deadlock. The exception is one owner
 // that keeps tables apart with search_path, as for tenants: those count together only in the
 // schemas that the default search_path reaches.
+//
+// A write runs the table's triggers with the caller's rights. So a table outside search_path
+// is usable only if its owner, and that of its schema, have those rights or own the database.
 const postgresPrepare = `WITH found AS (
-	SELECT c.oid, c.relname, c.relowner, c.relnamespace, n.nspname, pg_table_is_visible(c.oid) AS visible
+	SELECT c.oid, c.relname, c.relowner, c.relnamespace, n.nspname, n.nspowner, pg_table_is_visible(c.oid) AS visible
 	FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-	WHERE c.relname = $2::name AND c.relkind IN ('r', 'p', 'v', 'f') AND (c.relpersistence <> 't' OR pg_table_is_visible(c.oid))
+	WHERE c.relname = $2::name AND c.relkind IN ('r', 'p', 'v', 'f') AND (c.relpersistence <> 't' AND c.relhasindex OR pg_table_is_visible(c.oid))
 ), own AS (
 	SELECT coalesce((SELECT nspname FROM found WHERE visible), current_schema()) AS nspname,
 		coalesce((SELECT pg_get_userbyid(relowner) FROM found WHERE visible), current_user) AS owner
@@ -32,7 +35,10 @@ SELECT json_build_object(
 	'role', quote_ident(current_user),
 	'tables', (
 		SELECT json_agg(json_build_object('schema', quote_ident(f.nspname), 'name', quote_ident(f.relname),
-			'usable', f.visible OR has_schema_privilege(f.relnamespace, 'USAGE') AND has_any_column_privilege(f.oid, 'SELECT')
+			'usable', f.visible OR (
+					SELECT bool_and(pg_has_role(o, current_user, 'MEMBER') OR o = d.datdba OR pg_get_userbyid(o) = 'pg_database_owner')
+					FROM unnest(ARRAY[f.relowner, f.nspowner]) o, pg_catalog.pg_database d WHERE d.datname = current_database())
+				AND has_schema_privilege(f.relnamespace, 'USAGE') AND has_any_column_privilege(f.oid, 'SELECT')
 				AND has_any_column_privilege(f.oid, 'INSERT') AND has_any_column_privilege(f.oid, 'UPDATE')) ORDER BY f.oid)
 		FROM found f, own
 		WHERE f.visible OR pg_get_userbyid(f.relowner) <> own.owner
@@ -62,9 +68,8 @@ func (t Table) preparePostgres(ctx context.Context, conn Conn) ([]string, error)
 	names := make([]string, len(found.Tables))
 	for i, table := range found.Tables {
 		if names[i] = table.Schema + "." + table.Name; !table.Usable {
-			return nil, fmt.Errorf("%w: %[2]s may have newer tokens, but role %[3]s cannot use it: "+
-				"run GRANT USAGE ON SCHEMA %[4]s TO %[3]s; GRANT SELECT, INSERT, UPDATE ON %[2]s TO %[3]s; "+
-				"or, if it guards unrelated data, pass your own table with its schema to Table", lock.ErrRefused, names[i], found.Role, table.Schema)
+			return nil, fmt.Errorf("%w: %s may have newer tokens, but belongs to another role than %s: "+
+				`choose one table with Table("schema.name"), or keep a single one in schema public (see docs/fencing.md)`, lock.ErrRefused, names[i], found.Role)
 		}
 	}
 	return names, nil
