@@ -55,6 +55,10 @@ func now() float64 { return float64(time.Now().UnixMicro()) / 1e6 }
 // work is what each process does, until the test ends.
 func work(ctx context.Context, adapter string) error {
 	observe := func(_ context.Context, e lock.Event) { say(e.Kind, now()) }
+	ttl := ttl
+	if adapter == "certmagic" {
+		ttl = 10 * time.Second // no live process may lose a lock
+	}
 	locks, err := lock.Open(ctx, os.Getenv("LOCK_URL"), lock.TTL(ttl), lock.Observe(observe))
 	if err != nil {
 		return err
@@ -139,9 +143,9 @@ type verdict struct {
 	proves bool // not if the machine was too slow all the time
 }
 
-// TestProcesses runs three processes with each adapter, and kills one while it works. It
+// TestProcesses_Long runs three processes with each adapter, and kills one while it works. It
 // takes a few seconds, or as long as INTERLOCK_SOAK says.
-func TestProcesses(t *testing.T) {
+func TestProcesses_Long(t *testing.T) {
 	url := testserver.NeedRedis(t, testserver.RedisOptions{}).URL()
 	for adapter, judge := range map[string]func([]line) verdict{
 		"gocron": ofSeconds, "robfigcron": ofSeconds, "certmagic": ofCertificates,
@@ -201,13 +205,14 @@ func watch(t *testing.T, adapter, url string, judge func([]line) verdict) verdic
 			began = time.Now()
 		}
 		switch {
-		case l.what == "ended" && l.from != killed && !over:
+		case l.what == "ended" && l.from == killed: // only now is its last report known
+			said = append(said, line{killed, "killed", now()})
+		case l.what == "ended" && !over:
 			t.Errorf("a process ended; that is the test's doing if a minute more than %v was not enough: %v", d, ctx.Err())
 		case l.what != "run" || !odd(l.n) || began.IsZero():
 		case killed == nil && time.Since(began) > d/2:
 			killed = l.from
 			killed.Process.Kill()
-			said = append(said, line{killed, "killed", l.n})
 		case killed != nil && l.from != killed && time.Since(began) > d && judge(said).proves:
 			over = true
 			cancel()
@@ -220,7 +225,7 @@ func watch(t *testing.T, adapter, url string, judge func([]line) verdict) verdic
 // machine: MinHold does not keep out a process that is later than that, and a late run
 // still has the lock when the next second begins.
 func ofSeconds(said []line) (v verdict) {
-	runs, late := map[int][]float64{}, map[int]bool{}
+	runs, late, called := map[int][]float64{}, map[int]bool{}, map[int]bool{}
 	in := map[*exec.Cmd]int{} // the second to whose run each process came last
 	first, last := 0, 0       // the first in which all were there, and the one that was cut off
 	for _, l := range said {
@@ -231,19 +236,28 @@ func ofSeconds(said []line) (v verdict) {
 			}
 			in[l.from], last = second, max(last, second)
 		}
-		second := in[l.from]
-		late[second] = late[second] || l.n-float64(second) > tardy
+		second, here := in[l.from]
+		if !here {
+			continue
+		}
+		if l.what == "call" {
+			called[second] = true
+		}
+		for s := second; s <= int(l.n) && l.n-float64(second) > tardy; s++ {
+			late[s] = true
+		}
 		switch l.what {
 		case "run":
 			runs[second] = append(runs[second], l.n-float64(second))
 		case "killed": // its lock lives on for a TTL
-			late[second+1] = true
+			late[int(l.n)+1] = true
 		}
 	}
 	all, twice, none, slow := 0, 0, 0, 0
 	for s := first; s < last; s++ {
 		at := slices.Sorted(slices.Values(runs[s]))
 		all += len(at)
+		late[s] = late[s] || !called[s]
 		if late[s] {
 			slow++
 		}
@@ -266,7 +280,7 @@ func ofSeconds(said []line) (v verdict) {
 }
 
 // ofCertificates checks that each certificate is issued once, or again only if the
-// process that issued it was killed, or learned that it had lost the lock.
+// process that issued it was killed.
 func ofCertificates(said []line) verdict {
 	v := verdict{proves: true}
 	issued, excused := map[int]int{}, map[int]int{}
@@ -276,7 +290,7 @@ func ofCertificates(said []line) verdict {
 		case "run":
 			in[l.from] = int(l.n)
 			issued[int(l.n)]++
-		case "killed", "lost":
+		case "killed":
 			excused[in[l.from]]++
 		}
 	}

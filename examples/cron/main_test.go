@@ -1,36 +1,39 @@
 package main
 
 import (
-	"bytes"
 	"context"
+	"crypto/rand"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
+func runDemo(t *testing.T, url string, minHold time.Duration) error {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	return demo(ctx, t.Output(), url, schedule{period: 10 * time.Second, periods: 2, skew: 300 * time.Millisecond, hosts: 4, minHold: minHold})
+}
+
 func TestDemo(t *testing.T) {
-	s := schedule{period: 1500 * time.Millisecond, periods: 2, skew: 200 * time.Millisecond, hosts: 4, minHold: time.Second}
-	for name, url := range map[string]string{"memory": "memory://cron-test", "file": "file://" + t.TempDir()} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			var out bytes.Buffer
-			err := demo(ctx, &out, url, s)
-			t.Logf("\n%s", out.String())
-			if err != nil {
-				t.Error(err)
-			}
-		})
+	synctest.Test(t, func(t *testing.T) {
+		if err := runDemo(t, "memory://"+rand.Text(), 5*time.Second); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestDemoOnFiles_Long(t *testing.T) {
+	if err := runDemo(t, "file://"+t.TempDir(), 5*time.Second); err != nil {
+		t.Error(err)
 	}
 }
 
 // TestWithoutMinHold shows why MinHold is needed: without it the job runs on each host.
 func TestWithoutMinHold(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	s := schedule{period: 600 * time.Millisecond, periods: 1, skew: 300 * time.Millisecond, hosts: 3, minHold: time.Nanosecond}
-	var out bytes.Buffer
-	if err := demo(ctx, &out, "memory://cron-without", s); err == nil {
-		t.Errorf("the job ran once:\n%s", out.String())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		if err := runDemo(t, "memory://"+rand.Text(), time.Millisecond); err == nil || !strings.Contains(err.Error(), "ran 4 times") {
+			t.Errorf("got %v, want a run on each host", err)
+		}
+	})
 }

@@ -152,8 +152,10 @@ func promise(ctx context.Context, url string) (lock.Guarantees, error) {
 	return l.Guarantees(), l.Close()
 }
 
-// ttl is short, so that nobody waits long for a stopped seller's lock.
-func ttl(g lock.Guarantees) time.Duration { return max(time.Second, g.MinTTL) }
+// shortTTL is short, so that nobody waits long for a stopped seller's lock.
+var shortTTL = time.Second
+
+func ttl(g lock.Guarantees) time.Duration { return max(shortTTL, g.MinTTL) }
 
 func terminal(out io.Writer) bool {
 	f, ok := out.(*os.File)

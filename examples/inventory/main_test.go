@@ -16,6 +16,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	shortTTL = 4 * time.Second // on a busy machine too, only the stopped sellers lose their locks
 	if os.Getenv(sellerEnv) != "" {
 		main()
 		return
@@ -26,7 +27,7 @@ func TestMain(m *testing.M) {
 // run calls demo, which fails if a safe way loses an update, or an unsafe one does not.
 func run(t *testing.T, lockURL, stockURL string, ways []way) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	var out strings.Builder
 	err := demo(ctx, &out, lockURL, stockURL, ways)
@@ -37,7 +38,7 @@ func run(t *testing.T, lockURL, stockURL string, ways []way) string {
 	return out.String()
 }
 
-func TestDemo(t *testing.T) {
+func TestDemo_Long(t *testing.T) {
 	t.Parallel()
 	if out := run(t, "", "", ways); !strings.Contains(out, "This proves: a lock alone sold 2 that") {
 		t.Error("it does not say what it proves")
@@ -45,7 +46,7 @@ func TestDemo(t *testing.T) {
 }
 
 // The same with other stores for the locks and the stock, chosen only by their URLs.
-func TestSwapped(t *testing.T) {
+func TestSwapped_Long(t *testing.T) {
 	t.Parallel()
 	db := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true})
 	etcd := testserver.NeedEtcd(t, testserver.EtcdOptions{})

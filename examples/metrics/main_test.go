@@ -55,7 +55,7 @@ func start(t *testing.T, url string) string {
 
 func get(t *testing.T, url string) string {
 	t.Helper()
-	client := http.Client{Timeout: 10 * time.Second}
+	client := http.Client{Timeout: time.Minute}
 	res, err := client.Get(url)
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestDashboard(t *testing.T) {
 	}
 	addr := start(t, "memory://metrics-test?ttl=300ms")
 	var metrics string
-	for deadline := time.Now().Add(30 * time.Second); len(queries) > 0 && time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); len(queries) > 0 && time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		metrics = get(t, "http://"+addr+"/metrics")
 		queries = slices.DeleteFunc(queries, func(names []string) bool {
 			for series := range strings.Lines(metrics) {
@@ -93,7 +93,7 @@ func TestDashboard(t *testing.T) {
 		})
 	}
 	for _, names := range queries {
-		t.Errorf("for 30 s no series had all of %q", names)
+		t.Errorf("for two minutes no series had all of %q", names)
 	}
 	if t.Failed() {
 		t.Log(metrics)

@@ -21,13 +21,13 @@ import (
 	"github.com/interlock-go/lock/internal/torture"
 )
 
-var update = flag.Bool("update", false, "write what TestKinds measures into "+page)
+var update = flag.Bool("update", false, "write what TestKinds_Long measures into "+page)
 
 const page = "../../docs/choosing.md"
 
-// TestKinds shows what each kind of lock is for, on each store: for some seconds, or for
+// TestKinds_Long shows what each kind of lock is for, on each store: for some seconds, or for
 // what INTERLOCK_SOAK says. With -update the table in choosing.md has the results.
-func TestKinds(t *testing.T) {
+func TestKinds_Long(t *testing.T) {
 	all := maps.Clone(stores)
 	all["memory"] = func(*testing.T) torture.Options { return torture.Options{URL: "memory://kinds"} }
 	only := os.Getenv("INTERLOCK_SOAK_STORE")
@@ -73,7 +73,7 @@ const ttl = 2 * time.Second
 
 func open(t *testing.T, url string) lock.Locker {
 	t.Helper()
-	l, err := lock.Open(t.Context(), url, lock.TTL(ttl))
+	l, err := lock.Open(t.Context(), url)
 	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	return l
@@ -142,14 +142,20 @@ func readersAndWriter(t *testing.T, o torture.Options) string {
 	h, err = lockers[5].Acquire(t.Context(), "readers")
 	must(t, err)
 	must(t, h.Release(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), o.For)
+	// Holds are so long that no stall of the writer's request lets a reader pass it too
+	// often. The table is measured with short ones, on an idle machine.
+	hold := 500 * time.Millisecond
+	if *update {
+		hold = 50 * time.Millisecond
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), max(o.For, 2*(mostPassed+2)*hold))
 	defer cancel()
 	var readers [50][]visit
 	var wg sync.WaitGroup
 	for n, l := range lockers[:5] {
 		for i := range 10 {
 			wg.Go(func() {
-				readers[10*n+i] = visits(ctx, t, l, 50*time.Millisecond+rand.N(50*time.Millisecond), rand.N(50*time.Millisecond), lock.Shared())
+				readers[10*n+i] = visits(ctx, t, l, hold+rand.N(hold), rand.N(50*time.Millisecond), lock.Shared())
 			})
 		}
 	}

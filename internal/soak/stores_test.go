@@ -161,8 +161,8 @@ func withUser(t *testing.T, s *testserver.Etcd) {
 	must(t, err)
 }
 
-// TestStorm is what scripts/soak runs, for as long as it is told.
-func TestStorm(t *testing.T) {
+// TestStorm_Long is what scripts/soak runs, for as long as it is told.
+func TestStorm_Long(t *testing.T) {
 	all := maps.Clone(stores)
 	maps.Copy(all, clusters)
 	only := os.Getenv("INTERLOCK_SOAK_STORE")
