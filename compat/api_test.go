@@ -143,10 +143,11 @@ func checkAPI(old, current *apidiff.Module, exceptions []string, guide string) e
 		if c.Compatible {
 			continue
 		}
-		name, _, _ := strings.Cut(c.Message, ": ")
+		message := strings.ReplaceAll(c.Message, path.Dir(module)+"/", "")
+		name, _, _ := strings.Cut(message, ": ")
 		changed[name] = true
 		if !slices.Contains(exceptions, name) {
-			problems = append(problems, strings.ReplaceAll(c.Message, path.Dir(module)+"/", ""))
+			problems = append(problems, message)
 		}
 	}
 	for _, name := range exceptions {
