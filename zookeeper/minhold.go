@@ -80,6 +80,11 @@ func (s *session) neededFor() (longest time.Duration) {
 // session once more with the remaining time as its timeout. Should that fail, the locks
 // last for a whole TTL.
 func (s *session) abandon() {
+	if s.neededFor() < s.ttl {
+		// Each follower reports a new session to the leader with its first timeout, within half
+		// a tick. That would undo the shorter one.
+		time.Sleep(s.since.Add(min(s.st.o.Tick/2+500*time.Millisecond, 2*time.Second)).Left(driver.Now()))
+	}
 	l, _ := s.now()
 	s.finish(errClosed)
 	timeout := s.neededFor()
