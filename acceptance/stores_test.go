@@ -104,7 +104,7 @@ func deployRedis(t *testing.T, s setup) *deployment {
 }
 
 func deployRedlock(t *testing.T, s setup) *deployment {
-	for _, right := range strings.Split(printed(t, storePage("redlock"), `(?m)^\| Rights needed .*`)[0][0], "`") {
+	for right := range strings.SplitSeq(printed(t, storePage("redlock"), `(?m)^\| Rights needed .*`)[0][0], "`") {
 		if strings.HasPrefix(right, "+") {
 			s.rights = append(s.rights, right)
 		}

@@ -154,7 +154,7 @@ func (d dialer) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 		}
 	}
 	if attempts.Wait(); first == nil {
-		return nil, errors.Join(append(errs, ctx.Err())...)
+		return nil, errors.Join(errors.Join(errs...), ctx.Err())
 	}
 	return first, nil
 }

@@ -49,7 +49,7 @@ func (s *store) checkRights(ctx context.Context) ([]checkup.Finding, error) {
 	case errors.Is(err, lock.ErrUnavailable):
 		return nil, err
 	case err != nil:
-		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "this user cannot take locks", Mend: "grant the rights listed in docs/backends/redis.md"}}, nil
+		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "this user cannot take locks", Mend: "grant the rights listed in docs/backends/redis.md"}}, nil //nolint:nilerr // it is the finding
 	case mute:
 		return []checkup.Finding{{
 			What: "the user may not publish on " + s.channels + "*",

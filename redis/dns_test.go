@@ -35,7 +35,7 @@ func fakeDNS(t *testing.T, delay time.Duration, hosts ...byte) {
 			if m[len(m)-3] == 1 { // type A
 				m[7] = byte(len(hosts))
 				for _, n := range hosts {
-					m = append(m, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, n)
+					m = slices.Concat(m, []byte{0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, n})
 				}
 			}
 			time.Sleep(delay)

@@ -38,7 +38,7 @@ func (l *link) startLibrary(hello greeting) *zk.Conn {
 	l.c.st.bg.Go(func() {
 		<-l.ctx.Done()
 		conn.Close()
-		g.Close()
+		_ = g.Close()
 	})
 	return conn
 }
@@ -50,7 +50,7 @@ func (g *guard) Write(frame []byte) (int, error) {
 	case !g.greeted:
 		g.greeted = true
 	case op == opClose:
-		g.Close()
+		_ = g.Close()
 	case op != opPing:
 		g.l.forward(xid, op, request.p)
 	}

@@ -123,5 +123,5 @@ func (st *store) checkStandalone(ctx context.Context, s *session) error {
 			return fmt.Errorf("%w: %w, so each would grant the same lock: list only the servers of one ensemble", lock.ErrUnsupported, err)
 		}
 	}
-	return nil
+	return nil //nolint:nilerr // only proof refuses a URL
 }

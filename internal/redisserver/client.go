@@ -79,6 +79,6 @@ func hookLoader(client *goredis.Client) func() []goredis.Hook {
 	}
 	pointer := (*unsafe.Pointer)(state.UnsafePointer())
 	return func() []goredis.Hook {
-		return *(*[]goredis.Hook)(unsafe.Add(atomic.LoadPointer(pointer), field.Offset)) //nolint:gosec // the types were checked above
+		return *(*[]goredis.Hook)(unsafe.Add(atomic.LoadPointer(pointer), field.Offset)) // the types were checked above
 	}
 }
