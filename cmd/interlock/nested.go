@@ -59,7 +59,7 @@ func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) 
 	if err != nil { // few jobs nest, so let the nested interlock report it
 		path, cleanup = os.DevNull, func() {}
 	}
-	sealed := newCipher(key).Seal(nil, nil, []byte(url), nil)
+	sealed := newCipher(key).Seal(nil, nil, []byte(url), nil) //nolint:gosec // the cipher chooses a random nonce
 	return append(env, parentURLEnv+"="+hex.EncodeToString(sealed), parentKeyEnv+"="+path), cleanup
 }
 
@@ -78,14 +78,14 @@ func parentURL() (string, error) {
 
 func decrypt(text, keyFile string) (string, error) {
 	errNoKey := errors.New("its key is gone")
-	info, err := os.Stat(keyFile)
+	info, err := os.Stat(keyFile) //nolint:gosec // the user names the file
 	if err != nil {
 		return "", err
 	}
 	if info.Size() != keySize { // a reused path may lead to a pipe
 		return "", errNoKey
 	}
-	key, err := os.ReadFile(keyFile)
+	key, err := os.ReadFile(keyFile) //nolint:gosec // the same
 	if err != nil {
 		return "", err
 	}

@@ -22,7 +22,7 @@ func TestMisplacedURLShowsNoPassword(t *testing.T) {
 		"URL", "help URL", "completion URL", "completion bash URL", "__complete run -url=URL x", "man URL", "--version=URL",
 		"bench URL", "bench STORE --html URL", "bench --rounds URL", "torture URL", "torture --seed URL",
 		"run URL true", "run n URL", "run URL -- true", "run STORE n -- URL", "run --wait URL n -- true", "run -qURL",
-		"run STORE --json --wait=1s --owner URL URL -- true", "run LOCK_URL=URL n", "run ---url=URL",
+		"run STORE --json --wait=1s --owner URL URL -- true", "run LOCK_URL=URL n", "run ---url=URL", //nolint:dupword // two arguments
 		"status STORE URL", "list STORE URL", "list -n URL", "watch -url=URL n", "break --yes STORE URL", "doctor --json=URL",
 	} {
 		check(line, "redis://:XZQ@127.0.0.1:1")

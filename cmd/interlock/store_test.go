@@ -55,7 +55,7 @@ func TestNestedRunInheritsTheStore(t *testing.T) {
 	startWith(t, withOwnHome(t), url, nested...).mustEnd(exitHeld)
 	startWith(t, withEnv(), fileURL(t), nested...).mustEnd(exitHeld)
 	// A --url in between does not replace LOCK_URL.
-	startWith(t, withOwnHome(t, "LOCK_URL="+url), "", "n", "--", program, "run", "--url", fileURL(t), "m", "--", program, "run", "n", "--", "true").mustEnd(exitHeld)
+	startWith(t, withOwnHome(t, "LOCK_URL="+url), "", "n", "--", program, "run", "--url", "memory://other", "m", "--", program, "run", "n", "--", "true").mustEnd(exitHeld)
 
 	p := start(t, url, "--export-url", "n", "--", "printenv", "LOCK_URL")
 	p.expect(url)

@@ -374,8 +374,8 @@ func play(t *testing.T, flaw string, only uint64, end time.Time) (n int, w *worl
 	return n, w
 }
 
-// TestSimulatorFinds: it convicts a store that is broken on purpose.
-func TestSimulatorFinds(t *testing.T) {
+// TestSimulatorFinds_Long: it convicts a store that is broken on purpose.
+func TestSimulatorFinds_Long(t *testing.T) {
 	for flaw, says := range map[string]string{
 		"a late request brings a freed claim back": "is free, and",
 		"renewal takes the lock anew":              "hold|is free, and|token",

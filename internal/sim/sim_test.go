@@ -31,7 +31,7 @@ var once = []struct {
 	{2, 1, []Fault{Forget}, "a released lock stays at the server, since connections are silent"},
 }
 
-func TestWhatWasFoundOnce(t *testing.T) {
+func TestWhatWasFoundOnce_Long(t *testing.T) {
 	for _, w := range once {
 		t.Run(fmt.Sprint(w.seed, " ", w.fault), func(t *testing.T) {
 			o := today
