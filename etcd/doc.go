@@ -10,7 +10,7 @@
 //
 // Each acquisition has a key in the queue of its name, and the first in the queue has the
 // lock. Taking a free lock is one round trip. The token is the revision that created the
-// key. A Locker has one lease for each TTL in use, which up to 10,000 of its locks share.
+// key. A Locker has one lease for each TTL in use, which up to 256 of its locks share.
 // docs/backends/etcd.md says more.
 //
 // # How it waits

@@ -61,10 +61,11 @@ func TestKeysAreReused(t *testing.T) {
 	}
 }
 
-func TestKeysPerLeaseAreBounded_Long(t *testing.T) {
+func TestKeysPerLeaseAreBounded(t *testing.T) {
 	c := clientOf(t, own(t).Addrs())
 	st := storeOn(t, c)
-	for i := 0; i <= 10_000; i += 50 {
+	var sample []*driver.Claim // from all leases
+	for i := 0; i <= 1000; i += 50 {
 		var claims []*driver.Claim
 		for j := range 50 {
 			claim := expect.NewClaim(st, fmt.Sprint(i+j))
@@ -72,8 +73,18 @@ func TestKeysPerLeaseAreBounded_Long(t *testing.T) {
 			claims = append(claims, &claim.Claim)
 		}
 		st.Do(t.Context(), claims)
+		claims[0].Op, claims[0].Answer = driver.Renew, driver.Answer{}
+		sample = append(sample, claims[0])
 	}
-	if firstKey(t, c, "0").Lease == firstKey(t, c, "10000").Lease {
-		t.Error("10,001 locks share a lease")
+	if firstKey(t, c, "0").Lease == firstKey(t, c, "300").Lease {
+		t.Error("301 locks share a lease")
+	}
+	_, err := c.Delete(t.Context(), string(firstKey(t, c, "600").Key))
+	expect.OK(t, err)
+	st.Do(t.Context(), sample)
+	for _, claim := range sample {
+		if (claim.State == driver.Granted) == (claim.Name == "600") {
+			t.Errorf("only lock 600 was deleted, and the renewal of %s says %+v", claim.Name, claim.Answer)
+		}
 	}
 }

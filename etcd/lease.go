@@ -165,8 +165,9 @@ func (st *store) sendGrant(ctx context.Context, id, seconds int64) (*pb.LeaseGra
 }
 
 // maxLeaseKeys bounds the claims under one lease. The servers delete all keys of an expired
-// lease in one step, and apply no other write meanwhile.
-const maxLeaseKeys = 10_000
+// lease in one step, and apply no other write meanwhile. For a user without the root role
+// they also check the permission for every key of a lease at each write under it.
+const maxLeaseKeys = 256
 
 // usable renews the lease unless that was done a moment ago, and reports whether claims may
 // use it. The transaction that follows confirms the renewal. An idle lease is not renewed

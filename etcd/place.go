@@ -240,9 +240,13 @@ func (p *place) reads(st *store) []clientv3.Op {
 	if p.wait != nil {
 		wait = p.wait
 	}
+	tail := clientv3.OpGet(p.key, clientv3.WithCountOnly()) // a placeholder: the first read has all
+	if !p.many {
+		tail = queue(clientv3.SortDescend)
+	}
 	return []clientv3.Op{
 		clientv3.OpGet(p.key), clientv3.OpGet(st.barOf(p.lock.id)), clientv3.OpGet(st.barOf(wait.id)),
-		queue(clientv3.SortAscend), queue(clientv3.SortDescend),
+		queue(clientv3.SortAscend), tail,
 	}
 }
 
@@ -270,6 +274,9 @@ func viewOf(res *pb.TxnResponse) view {
 	}
 	if len(v.before) > 0 {
 		v.first = v.before[0]
+		if !reads[3].More {
+			v.last = v.before[len(v.before)-1]
+		}
 	}
 	if i := slices.IndexFunc(reads[4].Kvs, before); i >= 0 {
 		v.last = reads[4].Kvs[i]

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -26,52 +27,102 @@ import (
 // errElection means that a deposed leader may have confirmed a renewal.
 var errElection = fmt.Errorf("%w: the cluster's leader changed during the renewal", driver.ErrUnavailable)
 
-// renew renews each lease once, with all its locks.
-func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
-	on := func(c *driver.Claim) *lease { return c.Data.(*place).lock }
-	ttlclass.Each(claims, on, func(l *lease, claims []*driver.Claim) {
-		fresh := driver.Now().Add(-l.ttl / 24) // claims that are renewed at the same time share a keep-alive
-		err := errElection
-		for tries := 0; errors.Is(err, errElection) && tries < 4; tries++ {
-			err = st.renewLocks(ctx, l, claims, fresh)
-			fresh = driver.Now()
-		}
-		if err == nil {
-			return
-		}
-		for _, c := range claims {
-			if c.Answer = (driver.Answer{Err: err}); errors.Is(err, driver.ErrSessionEnded) {
-				c.State = driver.Gone
-			}
-		}
-	})
+// renewal is one attempt to renew the locks that were taken under the lease origin.
+type renewal struct {
+	origin  *lease
+	claims  []*driver.Claim
+	current *lease // the lease that was kept alive
+	beat    *beat
+	err     error // the claims' answers count only if it is nil
 }
 
-// renewLocks makes one attempt to renew locks that were taken under the lease origin. The
-// claims' answers count only if it returns nil.
-func (st *store) renewLocks(ctx context.Context, origin *lease, claims []*driver.Claim, fresh driver.Instant) error {
-	err := st.replaceIfOutdated(ctx, origin)
+// renew keeps each lease alive once, and confirms all locks with one read.
+func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
+	for attempt := 0; len(claims) > 0 && attempt < 4; attempt++ {
+		renewals := st.keepLeasesAlive(ctx, claims, attempt > 0)
+		var alive []*driver.Claim
+		for _, r := range renewals {
+			if r.err == nil {
+				alive = append(alive, r.claims...)
+			}
+		}
+		var keys []*mvccpb.KeyValue
+		var term uint64
+		var err error
+		if len(alive) > 0 {
+			keys, term, err = st.readKeys(ctx, alive...)
+		}
+		var confirming sync.WaitGroup
+		for _, r := range renewals {
+			if r.err = cmp.Or(r.err, err); r.err == nil {
+				own := keys[:len(r.claims)]
+				keys = keys[len(own):]
+				confirming.Go(func() { r.err = st.confirmKeys(ctx, r, own, term) })
+			}
+		}
+		confirming.Wait()
+		claims = nil
+		for _, r := range renewals {
+			if r.err != nil {
+				r.fail()
+			}
+			if errors.Is(r.err, errElection) {
+				claims = append(claims, r.claims...)
+			}
+		}
+	}
+}
+
+func (r *renewal) fail() {
+	for _, c := range r.claims {
+		if c.Answer = (driver.Answer{Err: r.err}); errors.Is(r.err, driver.ErrSessionEnded) {
+			c.State = driver.Gone
+		}
+	}
+}
+
+// keepLeasesAlive returns a renewal for each lease of the claims. A first attempt may share a
+// keep-alive that was sent shortly before.
+func (st *store) keepLeasesAlive(ctx context.Context, claims []*driver.Claim, retry bool) (all []*renewal) {
+	var mu sync.Mutex
+	on := func(c *driver.Claim) *lease { return c.Data.(*place).lock }
+	ttlclass.Each(claims, on, func(origin *lease, claims []*driver.Claim) {
+		r, fresh := &renewal{origin: origin, claims: claims}, driver.Now()
+		if !retry {
+			fresh = fresh.Add(-origin.ttl / 24)
+		}
+		r.err = st.keepLeaseAlive(ctx, r, fresh)
+		mu.Lock()
+		defer mu.Unlock()
+		all = append(all, r)
+	})
+	return all
+}
+
+func (st *store) keepLeaseAlive(ctx context.Context, r *renewal, fresh driver.Instant) error {
+	err := st.replaceIfOutdated(ctx, r.origin)
 	noSpace := errors.Is(err, rpctypes.ErrNoSpace) // no key can move, so the outdated lease has to do
 	if err != nil && !noSpace {
 		return err
 	}
-	l := origin.current()
-	b, err := st.renewLease(ctx, l, fresh)
-	if err != nil {
+	r.current = r.origin.current()
+	if r.beat, err = st.renewLease(ctx, r.current, fresh); err != nil {
 		return err
 	}
-	if b.term > l.term && !noSpace {
+	if r.beat.term > r.current.term && !noSpace {
 		return errElection
 	}
-	keys, term, err := st.readKeys(ctx, claims...)
-	if err != nil {
-		return err
-	}
-	if !l.renewed(b, term) || l != origin.current() { // a key must never move to an older lease
+	return nil
+}
+
+// confirmKeys answers the claims from their keys, which were read after the keep-alive.
+func (st *store) confirmKeys(ctx context.Context, r *renewal, keys []*mvccpb.KeyValue, term uint64) error {
+	l, b := r.current, r.beat
+	if !l.renewed(b, term) || l != r.origin.current() { // a key must never move to an older lease
 		return errElection
 	}
 	var moves []part
-	for i, c := range claims {
+	for i, c := range r.claims {
 		p, kv := c.Data.(*place), keys[i]
 		switch {
 		case kv == nil:
