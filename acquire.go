@@ -216,6 +216,9 @@ func (l *locker) contend(ctx context.Context, name string, s *settings, turn *wa
 			if outage.now > 0 {
 				l.tell(slog.LevelInfo, "the store answers again", "name", name)
 			}
+			if turn != nil {
+				turn.SetSaturated(b.waited)
+			}
 			h := b.h
 			b = nil
 			return h, nil

@@ -6,6 +6,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -15,6 +16,9 @@ import (
 const (
 	maxSlotWaiters = 8
 	maxReaders     = 32
+
+	// While all slots are in use more would only cost: some stores wake each at every release.
+	maxSaturatedWaiters = 2
 )
 
 // Key identifies a queue. Waiters with the same Key are kept out by the same holders, so none
@@ -22,13 +26,6 @@ const (
 type Key struct {
 	Name   string
 	Others int // see driver.Claim
-}
-
-func (k Key) maxActive() int {
-	if k.Others == driver.Any {
-		return maxReaders
-	}
-	return min(k.Others+1, maxSlotWaiters)
 }
 
 // Queues has the queues of all locks. The zero value is ready; its methods may be called from
@@ -45,7 +42,22 @@ type Queue struct {
 	active  int       // waiters that may ask the store
 	blocked list.List // of the others: a chan struct{} each, closed when the waiter becomes active
 	lastErr error
+
+	saturated atomic.Bool
 }
+
+func (q *Queue) maxActive() int {
+	switch {
+	case q.key.Others == driver.Any:
+		return maxReaders
+	case q.saturated.Load():
+		return min(q.key.Others+1, maxSaturatedWaiters)
+	}
+	return min(q.key.Others+1, maxSlotWaiters)
+}
+
+// SetSaturated records whether the latest grant had to be waited for at the store.
+func (q *Queue) SetSaturated(waited bool) { q.saturated.Store(waited) }
 
 // Enter blocks until the caller may ask the store; it must then call Leave. The Queue is nil if
 // ctx or quit ended first. The error is that of SetLastErr, if the caller was blocked.
@@ -60,7 +72,7 @@ func (qs *Queues) Enter(ctx context.Context, quit <-chan struct{}, key Key) (*Qu
 		q = &Queue{all: qs, key: key}
 		qs.queues[key] = q
 	}
-	if q.active < key.maxActive() {
+	if q.active < q.maxActive() && q.blocked.Len() == 0 {
 		q.active++
 		return q, nil
 	}
@@ -100,9 +112,10 @@ func (q *Queue) HasBlocked() bool {
 func (q *Queue) Leave() {
 	q.all.mu.Lock()
 	defer q.all.mu.Unlock()
-	if next := q.blocked.Front(); next != nil {
-		close(q.blocked.Remove(next).(chan struct{}))
-	} else if q.active--; q.active == 0 {
+	for q.active--; q.active < q.maxActive() && q.blocked.Len() > 0; q.active++ {
+		close(q.blocked.Remove(q.blocked.Front()).(chan struct{}))
+	}
+	if q.active == 0 {
 		delete(q.all.queues, q.key)
 	}
 }

@@ -82,3 +82,27 @@ func TestTriesShareFreshAnswers(t *testing.T) {
 		}
 	})
 }
+
+func TestFewerAskWhileAllSlotsAreInUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var qs waitqueue.Queues
+		active := make(chan *waitqueue.Queue, 100)
+		for range cap(active) {
+			go func() {
+				q, _ := qs.Enter(t.Context(), nil, waitqueue.Key{Name: "n", Others: 9})
+				active <- q
+			}()
+		}
+		for i, want := range []int{8, 2, 8} {
+			for range 10 {
+				q := <-active
+				q.SetSaturated(i == 1)
+				q.Leave()
+				synctest.Wait()
+			}
+			if len(active) != want {
+				t.Errorf("phase %d: %d waiters ask the store, want %d", i, len(active), want)
+			}
+		}
+	})
+}
