@@ -11,7 +11,7 @@ import (
 func storePage(store string) string { return "../docs/backends/" + store + ".md" }
 
 // printed returns the matches of pattern on a page, which must have one.
-func printed(t *testing.T, page, pattern string) [][]string {
+func printed(t testing.TB, page, pattern string) [][]string {
 	t.Helper()
 	found := regexp.MustCompile(pattern).FindAllStringSubmatch(readFile(t, page), -1)
 	if found == nil {
@@ -26,7 +26,7 @@ var (
 )
 
 // documentedParameters returns the names in the first column of a page's tables of URL parameters.
-func documentedParameters(t *testing.T, page string) (names []string) {
+func documentedParameters(t testing.TB, page string) (names []string) {
 	for _, table := range parameterTable.FindAllString(readFile(t, page), -1) {
 		for row := range strings.Lines(table) {
 			for _, m := range parameterName.FindAllStringSubmatch(strings.Split(row, "|")[1], -1) {
@@ -39,7 +39,7 @@ func documentedParameters(t *testing.T, page string) (names []string) {
 
 // redisRules returns the ACL rules of the Redis page for a prefix, and the optional
 // rights, which the page must name.
-func redisRules(t *testing.T, prefix string, optional ...string) []string {
+func redisRules(t testing.TB, prefix string, optional ...string) []string {
 	page := storePage("redis")
 	for _, right := range optional {
 		printed(t, page, regexp.QuoteMeta(right)+`\b`)

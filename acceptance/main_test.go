@@ -87,7 +87,7 @@ func (s semaphore) do(work func()) {
 	work()
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -95,14 +95,14 @@ func must(t *testing.T, err error) {
 }
 
 // bounded returns a context that ends after the suite's timeout.
-func bounded(t *testing.T) context.Context {
+func bounded(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // await polls until ok is true. It fails early if one of the processes has ended.
-func await(t *testing.T, what string, ok func() bool, running ...*process) {
+func await(t testing.TB, what string, ok func() bool, running ...*process) {
 	t.Helper()
 	for deadline := time.Now().Add(timeout); !ok(); time.Sleep(50 * time.Millisecond) {
 		for _, p := range running {
@@ -116,7 +116,7 @@ func await(t *testing.T, what string, ok func() bool, running ...*process) {
 	}
 }
 
-func open(t *testing.T, url string) lock.Locker {
+func open(t testing.TB, url string) lock.Locker {
 	t.Helper()
 	l, err := lock.Open(bounded(t), url)
 	must(t, err)
@@ -124,14 +124,14 @@ func open(t *testing.T, url string) lock.Locker {
 	return l
 }
 
-func writeFile(t *testing.T, path, text string, mode os.FileMode) string {
+func writeFile(t testing.TB, path, text string, mode os.FileMode) string {
 	t.Helper()
 	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 	must(t, os.WriteFile(path, []byte(text), mode))
 	return path
 }
 
-func readFile(t *testing.T, path string) string {
+func readFile(t testing.TB, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	must(t, err)

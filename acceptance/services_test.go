@@ -26,6 +26,7 @@ var services = map[string]func(instance, context.Context) error{
 	"migrate": instance.migrate,
 	"cron":    instance.cron,
 	"shop":    instance.shop,
+	"sell":    instance.sell,
 	"lead":    instance.lead,
 	"pool":    instance.pool,
 }
@@ -145,6 +146,17 @@ func (i instance) shop(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// sell makes fenced sales in the database that also has the locks. It keeps no idle connection.
+func (i instance) sell(ctx context.Context) error {
+	db, err := sql.Open("pgx", os.Getenv("LOCK_URL"))
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	db.SetMaxIdleConns(0)
+	return errors.Join(i.sellFenced(ctx, db), i.sellFenced(ctx, db))
 }
 
 const (

@@ -29,7 +29,7 @@ import (
 const password = "s3cret-of-the-app"
 
 // stores start stock servers, and create a user with the rights that the store's page lists.
-var stores = map[string]func(*testing.T, setup) *deployment{
+var stores = map[string]func(testing.TB, setup) *deployment{
 	"file":      deployFile,
 	"redis":     deployRedis,
 	"redlock":   deployRedlock,
@@ -70,12 +70,12 @@ type deployment struct {
 	quarantined      bool // new servers grant nothing at first
 }
 
-func deploy(t *testing.T, store string, s setup) (d *deployment) {
+func deploy(t testing.TB, store string, s setup) (d *deployment) {
 	startups.do(func() { d = stores[store](t, s) })
 	return d
 }
 
-func (d *deployment) awaitQuarantine(t *testing.T) {
+func (d *deployment) awaitQuarantine(t testing.TB) {
 	if d.quarantined {
 		locker := open(t, d.url)
 		must(t, lock.Do(bounded(t), locker, t.Name(), func(context.Context, *lock.Handle) error { return nil }))
@@ -84,17 +84,17 @@ func (d *deployment) awaitQuarantine(t *testing.T) {
 	}
 }
 
-func deployFile(t *testing.T, _ setup) *deployment {
+func deployFile(t testing.TB, _ setup) *deployment {
 	url := "file://" + filepath.Join(t.TempDir(), "locks")
 	return &deployment{url: url, fencedURL: url}
 }
 
-func startRedis(t *testing.T, s setup, args ...string) *testserver.Redis {
+func startRedis(t testing.TB, s setup, args ...string) *testserver.Redis {
 	app := redisRules(t, cmp.Or(s.prefix, "interlock:"), s.rights...)
 	return testserver.NeedRedis(t, testserver.RedisOptions{Stock: true, TLS: s.tls, Args: slices.Concat([]string{"--user", "app"}, app, args)})
 }
 
-func deployRedis(t *testing.T, s setup) *deployment {
+func deployRedis(t testing.TB, s setup) *deployment {
 	r := startRedis(t, s, append([]string{"--user", "shop"}, redisRules(t, "interlock:", "+incr")...)...)
 	url := s.url("redis", r.Addr())
 	return &deployment{
@@ -103,7 +103,7 @@ func deployRedis(t *testing.T, s setup) *deployment {
 	}
 }
 
-func deployRedlock(t *testing.T, s setup) *deployment {
+func deployRedlock(t testing.TB, s setup) *deployment {
 	for right := range strings.SplitSeq(printed(t, storePage("redlock"), `(?m)^\| Rights needed .*`)[0][0], "`") {
 		if strings.HasPrefix(right, "+") {
 			s.rights = append(s.rights, right)
@@ -126,7 +126,7 @@ func deployRedlock(t *testing.T, s setup) *deployment {
 	}
 }
 
-func clientTLS(t *testing.T, certs *testserver.Certs) *tls.Config {
+func clientTLS(t testing.TB, certs *testserver.Certs) *tls.Config {
 	if certs == nil {
 		return nil
 	}
@@ -143,7 +143,7 @@ func clustered(url string, members testserver.Members, certs *testserver.Certs) 
 	return d
 }
 
-func deployEtcd(t *testing.T, s setup) *deployment {
+func deployEtcd(t testing.TB, s setup) *deployment {
 	e := testserver.NeedEtcd(t, testserver.EtcdOptions{Stock: true, TLS: s.tls, Members: s.members})
 	admin, err := clientv3.New(clientv3.Config{Endpoints: e.Addrs(), TLS: clientTLS(t, e.Certs())})
 	must(t, err)
@@ -164,7 +164,7 @@ func deployEtcd(t *testing.T, s setup) *deployment {
 	return clustered(s.url("etcd", e.Addrs()...), e.Members, e.Certs())
 }
 
-func deployZooKeeper(t *testing.T, s setup) *deployment {
+func deployZooKeeper(t testing.TB, s setup) *deployment {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Stock: true, TLS: s.tls, Members: s.members})
 	config := clientTLS(t, z.Certs())
 	admin, _, err := zk.Connect(z.Addrs(), defaultTTL, zk.WithLogger(log.New(io.Discard, "", 0)),
@@ -190,7 +190,7 @@ func deployZooKeeper(t *testing.T, s setup) *deployment {
 	return clustered(s.url("zookeeper", z.Addrs()...), z.Members, z.Certs())
 }
 
-func execSQL(t *testing.T, driver, source string, statements ...string) *sql.DB {
+func execSQL(t testing.TB, driver, source string, statements ...string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open(driver, source)
 	must(t, err)
@@ -202,7 +202,7 @@ func execSQL(t *testing.T, driver, source string, statements ...string) *sql.DB 
 	return db
 }
 
-func deployPostgres(t *testing.T, s setup) *deployment {
+func deployPostgres(t testing.TB, s setup) *deployment {
 	printed(t, storePage("postgres"), `Rights needed \| to log in`)
 	p := testserver.NeedPostgres(t, testserver.PostgresOptions{Stock: true, TLS: s.tls})
 	hba := filepath.Join(p.Dir(), "pg_hba.conf")
@@ -212,7 +212,7 @@ func deployPostgres(t *testing.T, s setup) *deployment {
 	return &deployment{url: url, fencedURL: url, certs: p.Certs(), servers: []server{p}, restartEndsLocks: true}
 }
 
-func deployMySQL(t *testing.T, s setup) *deployment {
+func deployMySQL(t testing.TB, s setup) *deployment {
 	printed(t, storePage("mysql"), `Rights needed \| to log in`)
 	m := testserver.NeedMariaDBWith(t, testserver.MariaDBOptions{Stock: true, TLS: s.tls})
 	execSQL(t, "mysql", m.DSN(), "CREATE USER app IDENTIFIED BY '"+password+"'").Close()

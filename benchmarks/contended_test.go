@@ -35,14 +35,14 @@ func BenchmarkContended(b *testing.B) { contend(b, contendedTable, server(b), 8)
 func BenchmarkCrowd(b *testing.B) { contend(b, crowdTable, server(b), 32) }
 
 func contend(b *testing.B, t *table, addr string, clients int) {
-	const slice = 300 * time.Millisecond
+	slice := max(300*time.Millisecond, 100*t.hold)
 	entries := enter(b, addr, t.rows, clients, t.counts())
 	for _, e := range entries {
 		e.prepare(b, "contended:"+e.name)
 	}
 	inTurns(b, t, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		before := e.wire.requests.Load()
-		s, err := e.scramble(ctx, slice)
+		s, err := e.scramble(ctx, slice, t.hold)
 		requests := e.wire.requests.Load() - before
 		longest := micros(s.longest) / 1e3
 		values := []float64{s.total / s.took.Seconds(), longest, longest, s.jain(clients)}
@@ -68,7 +68,7 @@ func (s scramble) jain(clients int) float64 {
 	return s.total * s.total / (float64(clients) * s.squares)
 }
 
-func (e *entry) scramble(ctx context.Context, slice time.Duration) (scramble, error) {
+func (e *entry) scramble(ctx context.Context, slice, holdFor time.Duration) (scramble, error) {
 	ctx, cancel := context.WithTimeout(ctx, slice+giveUpAfter)
 	defer cancel()
 	var (
@@ -88,6 +88,7 @@ func (e *entry) scramble(ctx context.Context, slice time.Duration) (scramble, er
 				h, err = c.acquire(ctx, "contended:"+e.name)
 				longest = max(longest, time.Since(began))
 				if err == nil {
+					time.Sleep(holdFor)
 					err = h.Release(context.WithoutCancel(ctx))
 				}
 				if err != nil {

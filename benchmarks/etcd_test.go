@@ -46,7 +46,7 @@ var (
 	etcdCallersTable   = &table{name: "EtcdCallers", columns: callersColumns(etcdBare), rows: []contestant{etcdBare, etcdOurs}}
 	etcdCrowdTable     = &table{name: "EtcdCrowd", columns: callersColumns(etcdBare), rows: []contestant{etcdBare, etcdOurs}}
 	etcdHandOffTable   = &table{name: "EtcdHandOff", columns: handOffColumns(etcdDelete), rows: []contestant{etcdDelete, etcdOurs, etcdMutex}}
-	etcdContendedTable = &table{name: "EtcdContended", columns: queuedColumns(etcdMutex), rows: []contestant{etcdMutex, etcdOurs}}
+	etcdContendedTable = &table{name: "EtcdContended", columns: queuedColumns(etcdQueue), rows: []contestant{etcdQueue, etcdOurs, etcdMutex}}
 )
 
 func pairTableColumns(bare contestant) []column {
@@ -68,7 +68,7 @@ func handOffColumns(bare contestant) []column {
 func queuedColumns(peer contestant) []column {
 	return []column{
 		{title: "acquisitions/s", format: "%.0f"},
-		{title: "× " + peer.name, format: "%.1f", of: peer.name},
+		{title: "× " + peer.name, format: "%.2f", of: peer.name},
 		{title: "longest wait ms", format: "%.0f"},
 		{title: "longest ever ms", format: "%.0f", worst: true},
 		{title: "Jain's index", format: "%.3f"},

@@ -2,6 +2,7 @@ package benchmarks
 
 import (
 	"context"
+	"flag"
 	"runtime"
 	"slices"
 	"strconv"
@@ -94,10 +95,12 @@ const (
 	long  = 300 * time.Millisecond
 )
 
+var ring = flag.Int("ring", 16, "how many names each of many callers uses in turn")
+
 // callers lets each contestant have n callers for a slice of each round.
 func callers(b *testing.B, t *table, addr string, n int, slice time.Duration) {
 	entries := enter(b, addr, t.rows, 1, false)
-	names := manyNames("callers", n)
+	names := manyNames("callers", n**ring)
 	inTurns(b, t, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		var (
 			pairs  atomic.Int64
@@ -105,10 +108,10 @@ func callers(b *testing.B, t *table, addr string, n int, slice time.Duration) {
 			all    sync.WaitGroup
 		)
 		began := time.Now()
-		for _, name := range names {
+		for own := range slices.Chunk(names, *ring) {
 			all.Go(func() {
-				for time.Since(began) < slice {
-					if err := e.pair(ctx, name); err != nil {
+				for i := 0; time.Since(began) < slice; i++ {
+					if err := e.pair(ctx, own[i%len(own)]); err != nil {
 						failed.Store(&err)
 						return
 					}

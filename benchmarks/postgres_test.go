@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/expect"
 	"github.com/interlock-go/lock/internal/testserver"
 	"github.com/interlock-go/lock/postgres"
 )
@@ -35,6 +36,7 @@ var (
 		{title: "× the queue", format: "%.2f", of: pgQueue.name},
 	}, rows: []contestant{pgQueue, pgOurs}}
 	pgContendedTable = &table{name: "PostgresContended", columns: queuedColumns(pgQueue), rows: []contestant{pgQueue, pgOurs}}
+	pgBesideTable    = &table{name: "PostgresBesideLocks", columns: pgContendedTable.columns, rows: pgContendedTable.rows}
 )
 
 func pgServer(b *testing.B) string {
@@ -47,6 +49,17 @@ func BenchmarkPostgresCallers(b *testing.B)   { callers(b, pgCallersTable, pgSer
 func BenchmarkPostgresCrowd(b *testing.B)     { callers(b, pgCrowdTable, pgServer(b), 128, short) }
 func BenchmarkPostgresHandOff(b *testing.B)   { handOff(b, pgHandOffTable, pgServer(b)) }
 func BenchmarkPostgresContended(b *testing.B) { contend(b, pgContendedTable, pgServer(b), 8) }
+
+// BenchmarkPostgresBesideLocks is BenchmarkPostgresContended while another session holds 3,000 locks.
+func BenchmarkPostgresBesideLocks(b *testing.B) {
+	url := pgServer(b)
+	other, err := pgx.Connect(b.Context(), url)
+	expect.OK(b, err)
+	defer other.Close(b.Context())
+	_, err = other.Exec(b.Context(), "SELECT pg_advisory_lock(n) FROM generate_series(1, 3000) n")
+	expect.OK(b, err)
+	contend(b, pgBesideTable, url, 8)
+}
 
 func openPGOurs(opts ...lock.SetupOption) func(context.Context, string, options) (client, error) {
 	return func(ctx context.Context, addr string, o options) (client, error) {

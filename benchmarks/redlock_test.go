@@ -3,11 +3,8 @@ package benchmarks
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -121,86 +118,6 @@ func closeAll(clients []*goredis.Client) error {
 	}
 	return errors.Join(errs...)
 }
-
-type fiveBareClient struct {
-	each    []*bareClient
-	clients []*goredis.Client
-	within  time.Duration // a server has for its answer
-	last    atomic.Int64
-}
-
-type fiveBareHold struct {
-	f    *fiveBareClient
-	each []hold
-}
-
-func openFiveBare(within time.Duration) func(context.Context, string, options) (client, error) {
-	return func(_ context.Context, addr string, o options) (client, error) {
-		f := &fiveBareClient{clients: fiveClients(addr, o), within: within}
-		for _, c := range f.clients {
-			f.each = append(f.each, &bareClient{c: c, o: o})
-		}
-		return f, nil
-	}
-}
-
-// majority calls do for five servers at once, and is back with the third answer.
-func majority[T any](ctx context.Context, within time.Duration, do func(ctx context.Context, i int) (T, error)) ([]T, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
-	type answer struct {
-		v   T
-		i   int
-		err error
-	}
-	got := make(chan answer, 5)
-	for i := range 5 {
-		go func() {
-			v, err := do(ctx, i)
-			got <- answer{v, i, err}
-		}()
-	}
-	all := make([]T, 5)
-	good, last := 0, error(nil)
-	for n := range 5 {
-		a := <-got
-		all[a.i] = a.v
-		if a.err == nil {
-			good++
-		} else {
-			last = a.err
-		}
-		if good == 3 {
-			go func() { // the others have their time, too
-				for range 4 - n {
-					<-got
-				}
-				cancel()
-			}()
-			return all, nil
-		}
-	}
-	cancel()
-	return all, fmt.Errorf("%d of 5: %w", good, last)
-}
-
-func (f *fiveBareClient) acquire(ctx context.Context, name string) (hold, error) {
-	// Each time another key: a server that is late may carry out SET after the release.
-	name += strconv.FormatInt(f.last.Add(1), 10)
-	holds, err := majority(ctx, f.within, func(ctx context.Context, i int) (hold, error) { return f.each[i].acquire(ctx, name) })
-	for i := range holds {
-		if holds[i] == nil { // of one that has not answered yet
-			holds[i] = &bareHold{f.each[i], name, "0"}
-		}
-	}
-	return fiveBareHold{f, holds}, err
-}
-
-func (h fiveBareHold) Release(ctx context.Context) error {
-	_, err := majority(ctx, h.f.within, func(ctx context.Context, i int) (struct{}, error) { return struct{}{}, h.each[i].Release(ctx) })
-	return err
-}
-
-func (f *fiveBareClient) close() error { return closeAll(f.clients) }
 
 type redsyncFiveClient struct {
 	redsyncClient

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 var update = flag.Bool("update", false, "write what the benchmarks measure into "+page)
@@ -28,6 +29,7 @@ type table struct {
 	name    string // of the benchmark
 	columns []column
 	rows    []contestant
+	hold    time.Duration          // of a contended lock
 	samples map[string][][]float64 // by row, then column, then round
 }
 
@@ -39,6 +41,7 @@ var tables = []*table{
 	zkPairTable, zkCallersTable, zkCrowdTable, zkHandOffTable, zkContendedTable,
 	pgPairTable, pgTokenTable, pgCallersTable, pgCrowdTable, pgHandOffTable, pgContendedTable,
 	redlockTable, redlockCallers, redlockMany, redlockHanging, redlockCrowd,
+	holdTable, etcdHoldTable, zkHoldTable, pgHoldTable, pgBesideTable, redlockHold,
 }
 
 // add enters what a contestant did in a round; the values of ratios are left
@@ -104,7 +107,11 @@ func (t *table) markdown() string {
 	for _, row := range t.rows {
 		b.WriteString("| " + row.name + " |")
 		for i, c := range t.columns {
-			fmt.Fprintf(&b, " "+c.format+" |", t.value(row.name, i))
+			if v := t.value(row.name, i); math.IsNaN(v) {
+				b.WriteString(" failed |")
+			} else {
+				fmt.Fprintf(&b, " "+c.format+" |", v)
+			}
 		}
 		b.WriteString("\n")
 	}

@@ -52,7 +52,7 @@ func do(ctx context.Context, verb, arg string) error {
 	if err != nil {
 		return err
 	}
-	defer docker.Close()
+	defer docker.Close() //nolint:errcheck // the program ends
 	switch verb {
 	case "image":
 		if _, err = docker.ImageInspect(ctx, arg); err != nil {

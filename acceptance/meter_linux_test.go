@@ -1,0 +1,127 @@
+package acceptance
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock/internal/testserver"
+)
+
+// cost is what a workload needed. Memory and connections are peaks.
+type cost struct {
+	time, cpu   time.Duration // cpu is the servers'
+	mebibytes   float64
+	connections int
+}
+
+// serverSet is the processes of a store's servers.
+type serverSet struct {
+	roots       []int
+	idleSockets int
+}
+
+// watchServers takes the children of this process for the servers. No client may be connected.
+func watchServers(tb testing.TB) *serverSet {
+	roots, err := testserver.ChildrenOf(os.Getpid())
+	must(tb, err)
+	s := &serverSet{roots: roots}
+	s.idleSockets = s.sockets()
+	return s
+}
+
+// pids returns the servers and their children: Postgres has one for each connection.
+func (s *serverSet) pids() []int {
+	all := slices.Clone(s.roots)
+	for _, pid := range s.roots {
+		children, _ := testserver.ChildrenOf(pid)
+		all = append(all, children...)
+	}
+	return all
+}
+
+func (s *serverSet) sockets() int {
+	sockets := make(map[string]bool)
+	for _, pid := range s.pids() {
+		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+		for _, file := range files {
+			if target, _ := os.Readlink(file); strings.HasPrefix(target, "socket:") {
+				sockets[target] = true
+			}
+		}
+	}
+	return len(sockets)
+}
+
+func (s *serverSet) cpu() (sum time.Duration) {
+	for _, pid := range s.pids() {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		if err != nil { // it has ended
+			continue
+		}
+		// utime, stime, cutime and cstime, in hundredths of a second. The name before them may have spaces.
+		for _, field := range strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))[11:15] {
+			ticks, _ := strconv.Atoi(field)
+			sum += time.Duration(ticks) * 10 * time.Millisecond
+		}
+	}
+	return sum
+}
+
+// meter samples the cost of a workload ten times a second.
+type meter struct {
+	servers *serverSet
+	before  cost
+	began   time.Time
+	done    chan struct{}
+
+	mu   sync.Mutex
+	peak cost
+}
+
+func startMeter(servers *serverSet) *meter {
+	runtime.GC()
+	m := &meter{servers: servers, before: cost{cpu: servers.cpu(), mebibytes: heapAndStacks()}, began: time.Now(), done: make(chan struct{})}
+	go func() {
+		for {
+			select {
+			case <-time.After(100 * time.Millisecond):
+				m.sample()
+			case <-m.done:
+				return
+			}
+		}
+	}()
+	return m
+}
+
+func (m *meter) sample() cost {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.peak.mebibytes = max(m.peak.mebibytes, heapAndStacks()-m.before.mebibytes)
+	m.peak.connections = max(m.peak.connections, m.servers.sockets()-m.servers.idleSockets)
+	return m.peak
+}
+
+func (m *meter) stop() cost {
+	took := time.Since(m.began)
+	close(m.done)
+	c := m.sample()
+	c.time, c.cpu = took, m.servers.cpu()-m.before.cpu
+	return c
+}
+
+func heapAndStacks() (mebibytes float64) {
+	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(samples)
+	return float64(samples[0].Value.Uint64()+samples[1].Value.Uint64()) / (1 << 20)
+}
