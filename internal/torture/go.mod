@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20261225034341-507f80108765
+	github.com/interlock-go/lock v0.0.0-20261225042655-23438da8183b
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
