@@ -244,14 +244,7 @@ func TestMutants_Long(t *testing.T) {
 							slots <- struct{}{}
 							defer func() { <-slots }()
 							began := time.Now()
-							var err error
-							for range 3 { // a timing assertion: a stall can hide the moment in which a flaw shows
-								start := time.Now()
-								if err = m.check(t.Context(), check); err != nil && want.MatchString(err.Error()) || stalled(start) == 0 {
-									break
-								}
-								t.Logf("timing assertion retried after a stall of %v: %v", stalled(start), err)
-							}
+							err := m.expose(t, check, stalled, func(err error) bool { return want.MatchString(err.Error()) })
 							took = time.Since(began)
 							found <- err
 						}()
@@ -276,6 +269,8 @@ func TestMutants_Long(t *testing.T) {
 // TestNoExcuse: if the machine stood still, a check that found two holders is not run again
 // until it finds none.
 func TestNoExcuse(t *testing.T) {
+	stalled := conformance.MeasureStalls(t)
+	final := func(err error) bool { return !conformance.Excused(err) }
 	for flaw, check := range map[string]string{
 		"lets readers in beside a writer": "readers-and-writers", "has a slot too many": "slots-under-load",
 		"expires early": "expiry-is-told-first", "trusts from the answer": "late-grant", "gives each holder the same token": "tokens-grow",
@@ -284,11 +279,24 @@ func TestNoExcuse(t *testing.T) {
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			t.Parallel()
-			if err := (mutant{flaw: flaw, subject: broken}).check(t.Context(), check); err == nil || conformance.Excused(err) {
+			if err := (mutant{flaw: flaw, subject: broken}).expose(t, check, stalled, final); err == nil || !final(err) {
 				t.Errorf("a stalled machine excuses %v", err)
 			}
 		})
 	}
+}
+
+// expose runs a check that should find the mutant. That it does is a timing assertion: a stall
+// can hide the moment in which a flaw shows, so after a measured one the check runs again.
+func (m mutant) expose(t *testing.T, check string, stalled func(since time.Time) time.Duration, found func(error) bool) (err error) {
+	for range 3 {
+		start := time.Now()
+		if err = m.check(t.Context(), check); err != nil && found(err) || stalled(start) == 0 {
+			break
+		}
+		t.Logf("timing assertion retried after a stall of %v: %v", stalled(start), err)
+	}
+	return err
 }
 
 // check returns what a check finds.
