@@ -86,6 +86,7 @@ func (s *storm) strike(place, kind int, seed uint64, lasts time.Duration) {
 		return
 	}
 	defer c.busy.Unlock()
+	defer c.network(faultproxy.Pass) // everywhere skips a busy client, also when it ends a delay
 	network := func(what string, m faultproxy.Mode) {
 		s.during(c, what, func() {
 			c.network(m)
