@@ -70,6 +70,15 @@ func goroutinesExclude(ctx context.Context, t *T) error {
 	})
 }
 
+// holdTime is how long a caller keeps the lock in a check under load. The first hold outlasts
+// a waiter's polling interval, so that a second holder is found by design and not by chance.
+func holdTime(round, caller int) time.Duration {
+	if round == 0 {
+		return 300 * time.Millisecond
+	}
+	return time.Duration(1+caller%3) * time.Millisecond
+}
+
 func clientsExclude(ctx context.Context, t *T) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open(), t.open()}
@@ -78,13 +87,13 @@ func clientsExclude(ctx context.Context, t *T) error {
 	loops := t.count(15, 300)
 	err := t.all(2*len(clients), func(i int) error {
 		c := clients[i%len(clients)]
-		for range loops {
+		for round := range loops {
 			h := c.takeWithin(20*time.Second, name)
 			if err := g.enter(); err != nil {
 				return err
 			}
 			n := visits
-			t.pause(time.Duration(1+i%3) * time.Millisecond)
+			t.pause(holdTime(round, i))
 			visits = n + 1
 			g.leave()
 			c.free(h)

@@ -149,13 +149,13 @@ func readersAndWriters(ctx context.Context, t *T) error {
 		if i < 2 {
 			weight, opts = writerInside, nil
 		}
-		for range loops {
+		for round := range loops {
 			h := c.takeWithin(20*time.Second, name, opts...)
 			if err := g.enter(weight); err != nil {
 				return err
 			}
 			n := visits
-			t.pause(time.Duration(1+i%3) * time.Millisecond)
+			t.pause(holdTime(round, i))
 			if weight == writerInside {
 				visits = n + 1
 			} else if visits != n {
@@ -279,10 +279,10 @@ func slotsUnderLoad(ctx context.Context, t *T) error {
 	var inside atomic.Int64
 	return t.all(6, func(i int) error {
 		c := clients[i%2]
-		for range t.count(8, 200) {
+		for round := range t.count(8, 200) {
 			h := c.takeWithin(20*time.Second, name, lock.Slots(2))
 			n := inside.Add(1)
-			t.pause(time.Duration(1+i%3) * time.Millisecond)
+			t.pause(holdTime(round, i))
 			inside.Add(-1)
 			if n > 2 {
 				return fmt.Errorf("%d holders of 2 slots: %w", n, errTwo)

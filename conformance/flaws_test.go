@@ -202,7 +202,7 @@ func (s *flawedStore) take(ctx context.Context, c *driver.Claim) {
 	held := c.State == driver.Held || c.State == driver.Queued
 	switch s.flaw {
 	case "grants a held lock at times":
-		if held && n%5 == 0 {
+		if held && n%5 != 0 {
 			c.Answer = driver.Answer{State: driver.Granted, Token: 1<<40 + n}
 		}
 	case "never wakes a waiter":
@@ -304,7 +304,7 @@ func (s *flawedStore) free(ctx context.Context, c *driver.Claim) {
 	switch s.flaw {
 	case "takes every release for a loss":
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
-	case "takes every release for done":
+	case "takes every release for done", "grants a held lock at times": // or the release would give the latter away first
 		c.Answer = driver.Answer{State: driver.Gone}
 	case "fails the first release":
 		if !s.broken.Swap(true) {
