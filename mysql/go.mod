@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20261225042655-23438da8183b
+	github.com/interlock-go/lock v0.0.0-20261225050959-e73d63294914
 )
 
 require (
