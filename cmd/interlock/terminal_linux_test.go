@@ -161,7 +161,8 @@ func TestTerminalStop(t *testing.T) {
 
 func TestTerminalStopOfACommandInTheBackground(t *testing.T) {
 	s := newShell(t)
-	s.typed(s.run + `sh -c 'trap "exit 6" USR1; echo ready; while :; do sleep 0.01; done'` + "\n")
+	// No foreground child: if it is stopped between vfork and exec, its shell never stops.
+	s.typed(s.run + `sh -c 'trap "exit 6" USR1; sleep 600 & echo ready; while :; do wait; done'` + "\n")
 	s.expect("ready")
 	s.typed("\x1a")
 	s.expect("Stopped")
