@@ -58,13 +58,13 @@ linters:
     depguard:
       rules:
         library:
-          files: ["$all", "!$test", "!**/internal/testrig/testserver/*.go", "!**/internal/testrig/sim/*.go", "!**/internal/testrig/expect/*.go", "!**/internal/testrig/golden/*.go", "!**/examples/**", "!**/storetest/**"]
+          files: ["$all", "!$test", "!**/internal/testrig/testserver/*.go", "!**/test/sim/*.go", "!**/internal/testrig/expect/*.go", "!**/internal/testrig/golden/*.go", "!**/examples/**", "!**/storetest/**"]
           deny:
             - {pkg: github.com/interlock-go/lock/internal/testrig/testserver, desc: for tests only}
             - {pkg: github.com/testcontainers, desc: "for tests only, through internal/testrig/testserver"}
             - {pkg: github.com/moby, desc: "for tests only, through internal/testrig/testserver"}
-            - {pkg: github.com/interlock-go/lock/internal/testrig/sim, desc: for tests only}
-            - {pkg: github.com/alicebob, desc: "for tests only, through internal/testrig/sim"}
+            - {pkg: github.com/interlock-go/lock/test/sim, desc: for tests only}
+            - {pkg: github.com/alicebob, desc: "for tests only, through test/sim"}
             - {pkg: testing, desc: conformance works with any T}
     errcheck:
       exclude-functions:

@@ -12,7 +12,7 @@ import (
 func TestNotLinkedIn(t *testing.T) {
 	const (
 		here = "github.com/interlock-go/lock/internal/testrig/testserver"
-		sim  = "github.com/interlock-go/lock/internal/testrig/sim"
+		sim  = "github.com/interlock-go/lock/test/sim"
 	)
 	var others []string
 	for _, p := range goList(t, "./...", "./mysql", "./kubernetes", "./lockotel", "./cmd/interlock") {

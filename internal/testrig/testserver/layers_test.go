@@ -27,7 +27,7 @@ func mayImport(from, to string) bool {
 	case under(from, "/internal/storekit"):
 		return to == "" || under(to, "/internal/base", "/internal/storekit", "/driver")
 	case under(to, "/internal/testrig"):
-		return under(from, "/internal/testrig", "/conformance", "/storetest") ||
+		return under(from, "/internal/testrig", "/conformance", "/storetest", "/test") ||
 			under(from, "/cmd/interlock") && under(to, "/internal/testrig/torture")
 	}
 	return !under(to, "/internal") || under(to, "/internal/base", "/internal/engine", "/internal/storekit")

@@ -1,0 +1,103 @@
+package benchmarks
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	coordination "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/kubernetes"
+	"github.com/interlock-go/lock/leader"
+)
+
+// campaign calls lead once it is the leader, and steps down when ctx ends.
+type campaign func(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error
+
+var (
+	kubeElector = contestant{name: "client-go leaderelection"}
+	campaigns   = map[string]campaign{interlock.name: campaignOurs, kubeElector.name: campaignClientGo}
+
+	kubeLeaderTable = &table{name: "KubernetesLeader", rows: []contestant{kubeElector, interlock}, columns: []column{
+		{title: "p50 ms", format: "%.0f"},
+		{title: "× client-go", format: "%.3f", of: kubeElector.name},
+	}}
+)
+
+// BenchmarkKubernetesLeader measures from a leader's clean stop until its follower leads.
+func BenchmarkKubernetesLeader(b *testing.B) {
+	k := testserver.NeedKubernetes(b)
+	k.Deploy(b, "../../docs/backends/kubernetes.md")
+	config, err := clientcmd.BuildConfigFromFlags("", k.Kubeconfig(b, testserver.KubeApp))
+	expect.OK(b, err)
+	inTurns(b, kubeLeaderTable, []*entry{{contestant: kubeElector}, {contestant: interlock}}, func(ctx context.Context, e *entry) ([]float64, error) {
+		name := "leader-" + time.Now().Format("150405.000000")
+		ctx, stopAll := context.WithCancel(ctx)
+		leads, ended := make(chan time.Time, 2), make(chan error, 2)
+		start := func(ctx context.Context) {
+			client := coordination.NewForConfigOrDie(config)
+			go func() { ended <- campaigns[e.name](ctx, client, name, func() { leads <- time.Now() }) }()
+		}
+		next := func() time.Time {
+			select {
+			case at := <-leads:
+				return at
+			case <-ctx.Done():
+				return time.Time{}
+			}
+		}
+		first, stopFirst := context.WithCancel(ctx)
+		start(first)
+		next()
+		start(ctx)
+		time.Sleep(500*time.Millisecond + backoff.Jitter(2*time.Second)) // at any phase of the follower's polling
+		stopped := time.Now()
+		stopFirst()
+		took, timeout := next().Sub(stopped), ctx.Err()
+		stopAll()
+		return []float64{micros(took) / 1000}, errors.Join(timeout, <-ended, <-ended)
+	})
+}
+
+func campaignOurs(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error {
+	locker, err := kubernetes.New(ctx, client, kubernetes.Options{Namespace: "shop"})
+	if err != nil {
+		return err
+	}
+	defer locker.Close()
+	err = leader.Run(ctx, locker, name, func(ctx context.Context, _ leader.Term) error {
+		lead()
+		<-ctx.Done()
+		return nil
+	})
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
+}
+
+// campaignClientGo has the timings of Kubernetes' own controllers, and releases on cancel.
+func campaignClientGo(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error {
+	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+		Lock: &resourcelock.LeaseLock{
+			LeaseMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Client: client,
+			LockConfig: resourcelock.ResourceLockConfig{Identity: rand.Text()},
+		},
+		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,
+		Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: func(context.Context) { lead() }, OnStoppedLeading: func() {}},
+	})
+	if err == nil {
+		elector.Run(logr.NewContext(ctx, logr.Discard()))
+	}
+	return err
+}
