@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
 )
 
 // Open returns a Locker for the store that url names, for instance
@@ -81,31 +82,9 @@ func parseOpen(url string, opts []SetupOption) (*driver.URL, driver.Opener, []Se
 
 // dial returns when ctx ends, even if open hangs. A result that comes too late is closed.
 func dial[T io.Closer](ctx context.Context, scheme string, open func() (T, error)) (T, error) {
-	type result struct {
-		opened T
-		err    error
+	opened, err := await.Call(ctx, open, func(late T) { _ = late.Close() })
+	if err != nil {
+		err = fmt.Errorf("open %s: %w", scheme, plain(err))
 	}
-	results := make(chan result)
-	if ctx.Err() == nil {
-		go func() {
-			opened, err := open()
-			select {
-			case results <- result{opened, err}:
-			case <-ctx.Done():
-				if err == nil {
-					_ = opened.Close() // the caller has left
-				}
-			}
-		}()
-	}
-	var r result
-	select {
-	case r = <-results:
-	case <-ctx.Done():
-		r.err = ctx.Err()
-	}
-	if r.err != nil {
-		r.err = fmt.Errorf("open %s: %w", scheme, plain(r.err))
-	}
-	return r.opened, r.err
+	return opened, err
 }
