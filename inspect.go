@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/ulid"
 )
 
@@ -125,20 +126,16 @@ func (l *locker) aside(ctx context.Context, ask func(context.Context) error) err
 	ctx, cancel := context.WithTimeout(ctx, 3*patience)
 	defer cancel()
 	defer context.AfterFunc(l.open, cancel)()
-	done := make(chan error, 1)
-	go func() { done <- ask(ctx) }()
-	select {
-	case err := <-done:
-		if err != nil && !errors.Is(err, driver.ErrTaken) {
-			err = plain(err)
-		}
+	err := await.Err(ctx, func() error { return ask(ctx) })
+	switch {
+	case err == nil || errors.Is(err, driver.ErrTaken):
 		return err
-	case <-ctx.Done():
-		if l.isClosing() {
-			return ErrClosed
-		}
-		return fmt.Errorf("%w: %w", ctxError(ctx), errNoAnswer)
+	case ctx.Err() == nil || !isCtxError(err):
+		return plain(err)
+	case l.isClosing():
+		return ErrClosed
 	}
+	return fmt.Errorf("%w: %w", ctxError(ctx), errNoAnswer)
 }
 
 // complete gives e the token that its holder has, and the time in the claim's ID, unless the

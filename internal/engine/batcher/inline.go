@@ -8,10 +8,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// DoInline makes a call for one claim on the caller's goroutine. It returns when ctx or quit
-// ends. It returns false, and sends nothing, if the store does not allow such calls, or
-// there are too many now: then the claim must go through Send.
-func (b *Batcher) DoInline(ctx, quit context.Context, r *Request) bool {
+func (b *lane) doInline(ctx, quit context.Context, r *Request) bool {
 	defer b.inline.Add(-1)
 	if b.inline.Add(1) > b.most || b.busy.Load() {
 		return false

@@ -13,20 +13,20 @@ import (
 func TestQueuesAgainstAList(t *testing.T) {
 	for seed := range uint64(200) {
 		random, sameName := rand.New(rand.NewPCG(seed, 0)), seed%2 == 0
-		b := New(t.Context(), nil, driver.Traits{SameName: sameName}, Limit{}, nil)
+		b := newBacklog(4, sameName)
 		var waiting []*Request
 		for step := 0; step < 200 || len(waiting) > 0; step++ {
 			switch n := random.IntN(8); {
 			case n < 5 && step < 200:
 				r := &Request{Claim: driver.Claim{Op: []driver.Op{driver.Take, driver.Free}[n%2], Name: strconv.Itoa(random.IntN(6))}}
-				b.queueOf(r).push(r)
+				b.push(r)
 				waiting = append(waiting, r)
 			case n == 5 && len(waiting) > 0:
 				i := random.IntN(len(waiting))
-				b.queueOf(waiting[i]).remove(waiting[i])
+				waiting[i].queue.remove(waiting[i])
 				waiting = slices.Delete(waiting, i, i+1)
 			default:
-				batch := b.takes.fill(b.urgent.fill(make([]*Request, 0, 1+random.IntN(4))))
+				batch := b.takes[levelFull].fill(b.urgent[levelFull].fill(make([]*Request, 0, 1+random.IntN(4))))
 				names := make(map[string]bool)
 				for _, r := range batch {
 					first := slices.IndexFunc(waiting, func(o *Request) bool { return o.Claim.Name == r.Claim.Name && o.Claim.Op == r.Claim.Op })
@@ -42,8 +42,8 @@ func TestQueuesAgainstAList(t *testing.T) {
 					}
 				}
 			}
-			if b.pending() != len(waiting) {
-				t.Fatalf("seed %d: %d requests are pending, want %d", seed, b.pending(), len(waiting))
+			if b.len() != len(waiting) {
+				t.Fatalf("seed %d: %d requests are pending, want %d", seed, b.len(), len(waiting))
 			}
 		}
 	}

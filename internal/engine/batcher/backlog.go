@@ -1,0 +1,112 @@
+package batcher
+
+import (
+	"math"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// A name has a level, which limits the size of its batches. It rises when a call with the name
+// is slow, so a name that blocks its calls is alone after two of them.
+const (
+	levelFull    = iota // Traits.Batch claims
+	levelReduced        // the square root of that
+	levelSingle
+	levels
+)
+
+// levelLifetime is how long levels are kept after the last slow call. A name may never be sent again.
+const levelLifetime = time.Minute
+
+// backlog has the requests that wait for a call to one server.
+type backlog struct {
+	size   [levels]int
+	urgent [levels]queue // releases and renewals
+	takes  [levels]queue // acquisitions, which go after them
+	turn   int           // the level of the last batch
+
+	level      map[string]int // of the names above levelFull
+	lastSplit  time.Time
+	lastAnswer time.Time
+}
+
+func newBacklog(batch int, sameName bool) backlog {
+	q := backlog{size: [levels]int{batch, int(math.Ceil(math.Sqrt(float64(batch)))), 1}}
+	for level := range levels {
+		q.urgent[level].sameName, q.takes[level].sameName = sameName, sameName
+	}
+	return q
+}
+
+func (q *backlog) push(r *Request) {
+	if q.level != nil && time.Since(q.lastSplit) > levelLifetime {
+		q.level = nil
+	}
+	r.name = r.Claim.Name
+	level := q.level[r.name]
+	if r.queue = &q.urgent[level]; r.Claim.Op == driver.Take {
+		r.queue = &q.takes[level]
+	}
+	r.queue.push(r)
+}
+
+func (q *backlog) lenAt(level int) int { return q.urgent[level].len + q.takes[level].len }
+
+func (q *backlog) len() int {
+	return q.lenAt(levelFull) + q.lenAt(levelReduced) + q.lenAt(levelSingle)
+}
+
+// nextBatch removes the first requests of one level. The levels take turns. The backlog must
+// not be empty, and one has room for one request.
+func (q *backlog) nextBatch(one []*Request) []*Request {
+	for q.turn = (q.turn + 1) % levels; q.lenAt(q.turn) == 0; {
+		q.turn = (q.turn + 1) % levels
+	}
+	batch := one
+	if n := min(q.lenAt(q.turn), q.size[q.turn]); n > 1 {
+		batch = make([]*Request, 0, n)
+	}
+	return q.takes[q.turn].fill(q.urgent[q.turn].fill(batch))
+}
+
+// completed resets the level of the names that got an answer, and splits the rest of a call
+// that timed out.
+func (q *backlog) completed(batch []*Request, began time.Time, timedOut bool) {
+	var unanswered []*Request
+	answered := false
+	for _, r := range batch {
+		if r.Claim.State != driver.Unknown {
+			answered = true
+			delete(q.level, r.name)
+		} else if timedOut {
+			unanswered = append(unanswered, r)
+		}
+	}
+	if answered {
+		q.lastAnswer = time.Now()
+	}
+	q.split(unanswered, began)
+}
+
+// split raises the level of the names in a slow call. If the server has answered nothing since
+// that began, it may be down, and smaller batches would only delay the recovery. Then only a few
+// calls' worth of names are split, which is enough to find out.
+func (q *backlog) split(batch []*Request, began time.Time) {
+	if len(batch) < 2 {
+		return
+	}
+	level, few := levelSingle, q.size[levelReduced]
+	if len(batch) > few {
+		level = levelReduced
+	}
+	if q.lastAnswer.Before(began) && len(q.level) > few*q.size[level] {
+		return
+	}
+	if q.lastSplit = time.Now(); q.level == nil {
+		q.level = make(map[string]int)
+	}
+	for _, r := range batch {
+		q.level[r.name] = max(q.level[r.name], level)
+	}
+}

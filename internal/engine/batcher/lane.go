@@ -1,0 +1,340 @@
+package batcher
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/rtt"
+	"github.com/interlock-go/lock/internal/base/workerpool"
+)
+
+const (
+	// A call that is older than slow no longer counts towards the limit: its connection
+	// may be dead. But the limit rises to Limit.WithSlow calls at most. If a store answers all
+	// calls late, it is only busy: there slow grows, up to busy. If only one call is allowed
+	// at a time, soon replaces slow: nobody should wait long for the answer of a distant store.
+	slow = 250 * time.Millisecond
+	busy = time.Second
+	soon = 20 * time.Millisecond
+	// grace is how long a call may last after its context has ended.
+	grace = time.Second
+	// replyGrace is how much longer a caller waits for an answer after its ctx has ended:
+	// the answer may say who has the lock.
+	replyGrace = 50 * time.Millisecond
+)
+
+// lane has the queues and the calls of one server.
+type lane struct {
+	store   driver.Store
+	batches bool // a call may have several claims
+	limit   Limit
+	slow    time.Duration
+	orphan  func(owner any)
+	life    context.Context
+	workers *workerpool.Pool[*call]
+	most    int64        // how many callers may make their calls by themselves at a time
+	inline  atomic.Int64 // how many do so now
+	busy    atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
+	dones   sync.Pool    // channels for Do. Each lane has its own: one from a synctest bubble must stay in it
+
+	mu       sync.Mutex
+	waiting  backlog       // requests that wait for a call
+	inFlight []*call       // calls under way, without those that are stuck
+	watching bool          // a timer will look for stuck calls
+	rtt      rtt.Estimator // how long calls take until the store answers
+	bounds   []deadline    // Contexts of the latest calls
+}
+
+// deadline is a Context that calls share if they begin soon after each other: to make one
+// for each call would cost too much.
+type deadline struct {
+	context.Context
+	within time.Duration
+	since  time.Time
+}
+
+func newLane(life context.Context, store driver.Store, t driver.Traits, limit Limit, orphan func(owner any)) *lane {
+	b := &lane{
+		store: store, batches: t.Batch > 1, limit: limit, slow: slow, orphan: orphan, life: life,
+		waiting: newBacklog(max(t.Batch, 1), t.SameName),
+		dones:   sync.Pool{New: func() any { return make(chan error, 1) }},
+	}
+	b.rtt.PeakDecay = 2
+	b.workers = workerpool.New(life, b.work)
+	if t.Prompt {
+		b.most = int64(limit.Calls)
+	}
+	if limit.Calls == 1 {
+		b.slow = soon
+	}
+	return b
+}
+
+func (b *lane) send(requests ...*Request) {
+	b.mu.Lock()
+	for _, r := range requests {
+		b.waiting.push(r)
+	}
+	b.dispatch()
+	b.mu.Unlock()
+}
+
+func (b *lane) do(ctx, quit context.Context, r *Request) error {
+	if b.doInline(ctx, quit, r) {
+		return nil
+	}
+	r.ctx, r.done = ctx, b.dones.Get().(chan error)
+	b.send(r)
+	var err error
+	select {
+	case err = <-r.done:
+		if err == nil {
+			b.dones.Put(r.done)
+		}
+		return err
+	case <-ctx.Done():
+		err = ctx.Err()
+		timer := time.NewTimer(replyGrace)
+		defer timer.Stop()
+		select {
+		case err := <-r.done:
+			return err
+		case <-timer.C:
+		}
+	case <-quit.Done():
+		err = context.Canceled
+	}
+	if !b.leave(r) {
+		return <-r.done // it completed at the same moment
+	}
+	return err
+}
+
+// leave gives up a request. It returns false if the request has its answer already.
+func (b *lane) leave(r *Request) bool {
+	b.mu.Lock()
+	if r.queued {
+		r.queue.remove(r)
+		b.mu.Unlock()
+		b.orphan(r.Owner) // nothing was sent this time
+		return true
+	}
+	defer b.mu.Unlock()
+	if r.left || len(r.done) > 0 {
+		return false
+	}
+	r.left = true
+	return true
+}
+
+// call is one call of the store.
+type call struct {
+	requests []*Request
+	claims   []*driver.Claim
+	ctx      context.Context
+	began    time.Time
+	end      time.Time // ctx ends by then
+	split    bool      // it is slow, and its names were passed to backlog.split
+	renews   bool      // its claims are renewals; the store has them, so nobody else may read them
+	alone    struct {  // memory for a call with one request, as most are
+		request [1]*Request
+		claim   [1]*driver.Claim
+	}
+}
+
+// dispatch starts calls as long as requests wait and there is capacity. b.mu is held.
+func (b *lane) dispatch() {
+	for b.waiting.len() > 0 && b.hasCapacity() {
+		b.workers.Go(b.nextBatch())
+	}
+}
+
+// hasCapacity reports whether another call may begin. b.mu is held.
+func (b *lane) hasCapacity() bool {
+	switch {
+	case len(b.inFlight) < b.limit.Calls:
+		return true
+	case len(b.inFlight) >= b.limit.WithSlow:
+		return false
+	}
+	now, prompt, slow := time.Now(), 0, b.slow
+	if b.limit.Calls > 1 {
+		slow = b.slowAfter()
+	}
+	for _, c := range b.inFlight {
+		if now.Sub(c.began) < slow {
+			prompt++
+		}
+	}
+	return prompt < b.limit.Calls
+}
+
+// slowAfter returns the age from which a call is slow for this server. b.mu is held.
+func (b *lane) slowAfter() time.Duration { return max(slow, min(2*b.rtt.Peak(), busy)) }
+
+// nextBatch makes a call of the requests that are first in the queues. b.mu is held.
+func (b *lane) nextBatch() *call {
+	c := new(call)
+	c.requests = b.waiting.nextBatch(c.alone.request[:0])
+	b.startBatch(c)
+	return c
+}
+
+// startBatch gives a call its Context, and counts it as under way. b.mu is held.
+func (b *lane) startBatch(c *call) {
+	within := time.Duration(0)
+	for _, r := range c.requests {
+		within = max(within, r.Timeout)
+	}
+	c.began, c.renews = time.Now(), c.requests[0].Claim.Op == driver.Renew
+	c.ctx, c.end = b.bound(c.began, within)
+	if len(c.requests) == 1 && c.requests[0].ctx != nil {
+		c.ctx = withValues{c.ctx, c.requests[0].ctx}
+	}
+	b.inFlight = append(b.inFlight, c)
+	b.busy.Store(true)
+	if !b.watching {
+		b.watching = true
+		time.AfterFunc(b.slow, b.watch)
+	}
+}
+
+// bound returns a Context that ends after within, or up to a quarter of that later, and the
+// latest time of its end. b.mu is held.
+func (b *lane) bound(now time.Time, within time.Duration) (context.Context, time.Time) {
+	for i := 0; i < len(b.bounds); i++ {
+		d := b.bounds[i]
+		switch {
+		case now.Sub(d.since) > d.within/4:
+			b.bounds = slices.Delete(b.bounds, i, i+1)
+			i--
+		case d.within == within:
+			return d.Context, d.since.Add(within + within/4)
+		}
+	}
+	ctx, cancel := context.WithTimeout(b.life, within+within/4)
+	context.AfterFunc(ctx, cancel)
+	b.bounds = append(b.bounds, deadline{ctx, within, now})
+	return ctx, now.Add(within + within/4)
+}
+
+// work makes c, and then other calls as long as there are any.
+func (b *lane) work(c *call) {
+	for c != nil {
+		c.claims = slices.Grow(c.alone.claim[:0], len(c.requests))
+		now := driver.Now() // trust counts from here, so not after the call has begun
+		for _, r := range c.requests {
+			r.Claim.Sent, r.Claim.Answer = now, driver.Answer{}
+			c.claims = append(c.claims, &r.Claim)
+		}
+		b.store.Do(c.ctx, c.claims)
+		c = b.next(c)
+	}
+}
+
+// next hands out the answers of c, and returns the next call for the same goroutine, or nil.
+func (b *lane) next(c *call) *call {
+	b.mu.Lock()
+	if !slices.ContainsFunc(c.claims, func(c *driver.Claim) bool { return c.State == driver.Unknown || c.Err != nil }) {
+		b.rtt.Observe(time.Since(c.began))
+	}
+	b.waiting.completed(c.requests, c.began, c.ctx.Err() != nil)
+	var orphans []any
+	completed := c.requests[:0]
+	for _, r := range c.requests {
+		switch {
+		case r.left && r.done != nil:
+			orphans = append(orphans, r.Owner)
+		case r.left: // a renewal, and OnDone was told that it is stuck
+		case r.done != nil:
+			r.done <- nil // from now on its caller may use r again
+		default:
+			completed = append(completed, r)
+		}
+	}
+	b.retire(c)
+	b.mu.Unlock()
+	for _, r := range completed {
+		r.OnDone(&r.Claim)
+	}
+	for _, o := range orphans {
+		b.orphan(o)
+	}
+	if b.batches {
+		runtime.Gosched() // callers with an answer may have a claim for the next call
+	}
+	b.mu.Lock()
+	if b.waiting.len() > 0 && b.hasCapacity() {
+		next := b.nextBatch()
+		b.dispatch()
+		b.mu.Unlock()
+		return next
+	}
+	b.busy.Store(len(b.inFlight) > 0)
+	b.mu.Unlock()
+	return nil
+}
+
+// retire removes c from the calls under way, if it is still there. b.mu is held.
+func (b *lane) retire(c *call) {
+	if i := slices.Index(b.inFlight, c); i >= 0 {
+		b.inFlight = slices.Delete(b.inFlight, i, i+1)
+	}
+}
+
+// watch starts calls in place of slow ones. It also gives up stuck calls, whose time is
+// over: others get their place, and their callers get ErrStuck. So does OnDone of a renewal,
+// with a Claim that the store does not use, since another renewal may be sent meanwhile. Other
+// claims complete when the store is done with them: no other call may have their Data before.
+func (b *lane) watch() {
+	var told []*Request
+	b.mu.Lock()
+	for _, c := range slices.Clone(b.inFlight) {
+		if !c.split && time.Since(c.began) >= b.slowAfter() {
+			c.split = true // now, since a renewal is repeated before its call has timed out
+			b.waiting.split(c.requests, c.began)
+		}
+		if time.Since(c.end) < grace {
+			continue
+		}
+		b.retire(c)
+		for _, r := range c.requests {
+			if !r.left && len(r.done) == 0 && (r.done != nil || c.renews) {
+				r.left = true
+				told = append(told, r)
+			}
+		}
+	}
+	b.dispatch()
+	b.watching = len(b.inFlight) > 0
+	b.busy.Store(b.watching)
+	if b.watching {
+		time.AfterFunc(b.slow, b.watch)
+	}
+	b.mu.Unlock()
+	for _, r := range told {
+		if r.done != nil {
+			r.done <- ErrStuck
+		} else {
+			r.OnDone(&driver.Claim{Sent: driver.Now(), Answer: driver.Answer{Err: ErrStuck}})
+		}
+	}
+}
+
+// withValues has the end of one Context and the values of another.
+type withValues struct {
+	context.Context
+	values context.Context
+}
+
+func (c withValues) Value(key any) any {
+	if v := c.Context.Value(key); v != nil { // package context finds its own Contexts this way
+		return v
+	}
+	return c.values.Value(key)
+}
