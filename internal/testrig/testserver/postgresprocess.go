@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/interlock-go/lock/internal/testrig/child"
@@ -127,8 +128,15 @@ func (p *Postgres) Promote(ctx context.Context) error {
 
 // PgBouncer is a connection pooler before a Postgres.
 type PgBouncer struct {
-	addr string
-	host *process
+	*Member // its Dir has pgbouncer.ini and users.txt
+
+	killed atomic.Bool
+}
+
+// Kill ends the pooler as a crash does. Any other crash fails the test.
+func (b *PgBouncer) Kill() error {
+	b.killed.Store(true)
+	return b.Member.Kill()
 }
 
 // NeedPgBouncer starts one in a pool mode: session, transaction or statement. It
@@ -142,8 +150,11 @@ func NeedPgBouncer(t testing.TB, p *Postgres, mode string, settings ...string) *
 		skipOrFail(t, "pgbouncer", "install pgbouncer", err)
 	}
 	endWith(t, func() error {
-		runs := b.host.Err()
-		return errors.Join(runs, b.host.stop(), b.host.dispose())
+		var crashed error
+		if !b.killed.Load() {
+			crashed = b.host.(*process).Err()
+		}
+		return errors.Join(crashed, Members{b.Member}.Stop())
 	})
 	return b
 }
@@ -176,7 +187,8 @@ func startPgBouncer(ctx context.Context, p *Postgres, mode string, settings []st
 	h := &process{tempDir: home, Server: child.Server{
 		Path: path, Args: []string{config}, Dir: home, LogFile: filepath.Join(home, "pgbouncer.log"), User: as, Interrupt: true,
 	}}
-	b := &PgBouncer{addr: loopback(port), host: h}
+	probe := func(ctx context.Context, addr string) error { return (&Postgres{addr: addr}).probe(ctx) }
+	b := &PgBouncer{Member: &Member{addr: loopback(port), dir: home, host: h, probe: probe}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, h.stop(), h.dispose())
@@ -192,5 +204,5 @@ func startPgBouncer(ctx context.Context, p *Postgres, mode string, settings []st
 	if err := errors.Join(as.Own(home), h.Start()); err != nil {
 		return nil, err
 	}
-	return b, (&Postgres{addr: b.addr, host: h}).awaitUp(ctx)
+	return b, b.awaitUp(ctx)
 }

@@ -32,6 +32,15 @@ type RedisOptions struct {
 	ReplicaOf *Redis // starts as a replica of that one, given in the same way
 	Cluster   bool   // in cluster mode, with no slots; see StartRedisCluster
 	TLS       bool   // speaks TLS only, with the certificates of Certs
+	CertsOf   *Redis // with TLS: has the certificates of that one
+
+	// ConfigFile puts the settings in a file, so that CONFIG REWRITE works and what it
+	// writes outlives a restart. In the process way only.
+	ConfigFile bool
+
+	// Announce returns the host:port by which a server tells clients and other servers to
+	// reach it. Servers look no name up: see announcement. In the process way only.
+	Announce func(addr string) string
 
 	sentinel string // in sentinel mode, with this configuration
 	near     *Redis // in the container way: whose network to join
@@ -40,7 +49,8 @@ type RedisOptions struct {
 
 // plain tells whether a server that others use too will do.
 func (o RedisOptions) plain() bool {
-	return !o.Own && !o.Stock && len(o.Args) == 0 && o.Dir == "" && !o.FakeClock && o.ReplicaOf == nil && !o.Cluster && !o.TLS && o.sentinel == "" && o.room == 0
+	return !o.Own && !o.Stock && len(o.Args) == 0 && o.Dir == "" && !o.FakeClock && o.ReplicaOf == nil && !o.Cluster && !o.TLS &&
+		!o.ConfigFile && o.Announce == nil && o.sentinel == "" && o.room == 0
 }
 
 // host is what a Redis runs in: a child process, a container, or neither.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,7 +14,10 @@ import (
 )
 
 // RedisCluster is a Redis Cluster of masters that share all slots.
-type RedisCluster struct{ Nodes []*Redis }
+type RedisCluster struct {
+	Nodes    []*Redis // the masters at the start
+	Replicas []*Redis // none, or one for each of Nodes
+}
 
 // clusterSlots is how many there are in every Redis Cluster.
 const clusterSlots = 16384
@@ -21,7 +25,11 @@ const clusterSlots = 16384
 // StartRedisCluster starts a cluster of that many masters and returns when each
 // of them finds it well. The slots are given out in equal ranges, in the order
 // of Nodes.
-func StartRedisCluster(ctx context.Context, masters int) (_ *RedisCluster, err error) {
+func StartRedisCluster(ctx context.Context, masters int) (*RedisCluster, error) {
+	return startRedisCluster(ctx, masters, RedisOptions{})
+}
+
+func startRedisCluster(ctx context.Context, masters int, o RedisOptions) (_ *RedisCluster, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	c := &RedisCluster{}
@@ -30,7 +38,8 @@ func StartRedisCluster(ctx context.Context, masters int) (_ *RedisCluster, err e
 			err = errors.Join(err, c.Stop())
 		}
 	}()
-	if c.Nodes, err = startGroup(ctx, masters, RedisOptions{Cluster: true}); err != nil {
+	o.Cluster = true
+	if c.Nodes, err = startGroup(ctx, masters, o); err != nil {
 		return nil, err
 	}
 	for i, n := range c.Nodes {
@@ -72,11 +81,73 @@ func NeedRedisCluster(t testing.TB, masters int) *RedisCluster {
 	return c
 }
 
-// Addrs are the addresses of all nodes.
+// NeedReplicatedRedisCluster is [NeedRedisCluster] with options, and a replica for each master.
+func NeedReplicatedRedisCluster(t testing.TB, masters int, o RedisOptions) *RedisCluster {
+	t.Helper()
+	o.room = 2 * masters
+	c, err := startRedisCluster(t.Context(), masters, o)
+	if err == nil {
+		endWith(t, c.Stop)
+		err = c.replicate(t.Context())
+	}
+	if err != nil {
+		skipOrFail(t, "redis", redisCure, err)
+	}
+	return c
+}
+
+// replicate gives each master a replica, and returns when all nodes know of them.
+func (c *RedisCluster) replicate(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	o := c.Nodes[0].o
+	o.room, o.near, o.CertsOf = 0, c.Nodes[0], c.Nodes[0]
+	if c.Replicas, err = startGroup(ctx, len(c.Nodes), o); err != nil {
+		return err
+	}
+	all := slices.Concat(c.Nodes, c.Replicas)
+	for i, replica := range c.Replicas {
+		var id string
+		err := errors.Join(
+			c.Nodes[i].do(func(node *redis.Client) (err error) {
+				id, err = node.Do(ctx, "cluster", "myid").Text()
+				return err
+			}),
+			replica.do(func(node *redis.Client) (err error) {
+				for _, other := range all[:len(c.Nodes)+i] { // gossip would take seconds
+					err = errors.Join(err, node.ClusterMeet(ctx, other.Host(), strconv.Itoa(other.Port())).Err())
+				}
+				return err
+			}))
+		if err != nil {
+			return err
+		}
+		err = replica.await(ctx, "it knows its master", func(ctx context.Context, node *redis.Client) (bool, error) {
+			err := node.ClusterReplicate(ctx, id).Err()
+			return err == nil, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, n := range all {
+		err := n.await(ctx, "it knows all replicas, and is linked", func(ctx context.Context, node *redis.Client) (bool, error) {
+			nodes, info := node.ClusterNodes(ctx), node.Info(ctx, "replication")
+			linked := info.Err() == nil && !strings.Contains(info.Val(), "master_link_status:down")
+			return linked && strings.Count(nodes.Val(), "slave ") == len(c.Replicas), errors.Join(nodes.Err(), info.Err())
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Addrs are the addresses of Nodes.
 func (c *RedisCluster) Addrs() []string { return addrs(c.Nodes) }
 
 // Stop ends all nodes.
-func (c *RedisCluster) Stop() error { return stopAll(c.Nodes) }
+func (c *RedisCluster) Stop() error { return errors.Join(stopAll(c.Replicas), stopAll(c.Nodes)) }
 
 // clusterIsWell looks from one node: it knows every master, and all slots are
 // served.
@@ -107,7 +178,7 @@ func startGroup(ctx context.Context, n int, o RedisOptions) (_ []*Redis, err err
 		}
 		group = append(group, r)
 		if o.near == nil {
-			o.near = r
+			o.near, o.CertsOf = r, r
 		}
 	}
 	return group, nil

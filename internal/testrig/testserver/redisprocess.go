@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/interlock-go/lock/internal/testrig/child"
 )
@@ -44,7 +46,9 @@ func startRedisProcess(ctx context.Context, o RedisOptions) (_ *Redis, err error
 			err = errors.Join(err, r.Stop())
 		}
 	}()
-	if o.TLS {
+	if o.TLS && o.CertsOf != nil {
+		r.certs = o.CertsOf.certs
+	} else if o.TLS {
 		if r.certs, err = makeCerts(dir); err != nil {
 			return nil, err
 		}
@@ -58,10 +62,18 @@ func startRedisProcess(ctx context.Context, o RedisOptions) (_ *Redis, err error
 	if p.Args, err = redisArgs(o, port, "127.0.0.1", dir, r.certs); err != nil {
 		return nil, err
 	}
-	if o.sentinel != "" {
-		if err := os.WriteFile(filepath.Join(dir, sentinelFile), []byte(o.sentinel), 0o600); err != nil {
-			return nil, err
-		}
+	switch {
+	case o.sentinel != "":
+		ip, port := o.announcement(r.addr)
+		config := o.sentinel + "sentinel announce-ip " + ip + "\nsentinel announce-port " + port + "\n"
+		err = os.WriteFile(filepath.Join(dir, sentinelFile), []byte(config), 0o600)
+	case o.ConfigFile:
+		file := filepath.Join(dir, "redis.conf")
+		err = os.WriteFile(file, redisConfig(p.Args), 0o600)
+		p.Args = []string{file}
+	}
+	if err != nil {
+		return nil, err
 	}
 	if err := p.Start(); err != nil {
 		return nil, err
@@ -100,7 +112,43 @@ func redisArgs(o RedisOptions, port int, bind, dir string, certs *Certs) ([]stri
 		if (m.certs != nil) != o.TLS {
 			return nil, errors.New("a replica and its master must both have TLS, or neither")
 		}
-		args = append(args, "--replicaof", m.Host(), strconv.Itoa(m.Port()), "--replica-announce-ip", "127.0.0.1")
+		masterIP, masterPort := m.o.announcement(m.addr)
+		args = append(args, "--replicaof", masterIP, masterPort, "--replica-announce-ip", "127.0.0.1")
+	}
+	if o.Announce != nil && o.sentinel == "" {
+		ip, announced := o.announcement(loopback(port))
+		args = append(args, "--replica-announce-ip", ip, "--replica-announce-port", announced)
+		if o.Cluster {
+			host, _, _ := net.SplitHostPort(o.Announce(loopback(port)))
+			args = append(args, "--cluster-announce-hostname", host, "--cluster-preferred-endpoint-type", "hostname",
+				"--cluster-announce-port", announced, "--cluster-announce-tls-port", announced,
+				"--cluster-announce-bus-port", strconv.Itoa(port+busStep))
+		}
 	}
 	return append(args, o.Args...), nil
+}
+
+// announcement returns the address by which other servers reach the one at addr. They do not
+// know a test's host names, so 127.0.0.1 stands for any name.
+func (o RedisOptions) announcement(addr string) (ip, port string) {
+	if o.Announce != nil {
+		addr = o.Announce(addr)
+	}
+	ip, port, _ = net.SplitHostPort(addr)
+	if net.ParseIP(ip) == nil {
+		ip = "127.0.0.1"
+	}
+	return ip, port
+}
+
+// redisConfig turns a command line into a configuration file.
+func redisConfig(args []string) (text []byte) {
+	for _, arg := range args {
+		if name, ok := strings.CutPrefix(arg, "--"); ok {
+			text = append(text, "\n"+name...)
+		} else {
+			text = strconv.AppendQuote(append(text, ' '), arg)
+		}
+	}
+	return append(text, '\n')
 }

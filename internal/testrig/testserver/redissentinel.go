@@ -18,7 +18,7 @@ const SentinelMaster = "main"
 const sentinelFile = "sentinel.conf"
 
 // RedisSentinels is a master with replicas, and Sentinels that watch them. They
-// take a master for dead after 0.5 s of silence.
+// take a master for dead after 0.5 s of silence, or with Stock after 5 s.
 type RedisSentinels struct {
 	Master    *Redis // at the start
 	Replicas  []*Redis
@@ -27,7 +27,11 @@ type RedisSentinels struct {
 
 // StartRedisSentinels starts them and returns when every Sentinel knows all the
 // others and all replicas. A failover needs the greater half of the Sentinels.
-func StartRedisSentinels(ctx context.Context, replicas, sentinels int) (_ *RedisSentinels, err error) {
+func StartRedisSentinels(ctx context.Context, replicas, sentinels int) (*RedisSentinels, error) {
+	return startRedisSentinels(ctx, replicas, sentinels, RedisOptions{})
+}
+
+func startRedisSentinels(ctx context.Context, replicas, sentinels int, o RedisOptions) (_ *RedisSentinels, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	s := &RedisSentinels{}
@@ -36,10 +40,12 @@ func StartRedisSentinels(ctx context.Context, replicas, sentinels int) (_ *Redis
 			err = errors.Join(err, s.Stop())
 		}
 	}()
-	if s.Master, err = StartRedis(ctx, RedisOptions{Own: true, room: 1 + replicas + sentinels}); err != nil {
+	o.room = 1 + replicas + sentinels
+	if s.Master, err = StartRedis(ctx, o); err != nil {
 		return nil, err
 	}
-	if s.Replicas, err = startGroup(ctx, replicas, RedisOptions{ReplicaOf: s.Master, near: s.Master}); err != nil {
+	o.room, o.ReplicaOf, o.near, o.CertsOf = 0, s.Master, s.Master, s.Master
+	if s.Replicas, err = startGroup(ctx, replicas, o); err != nil {
 		return nil, err
 	}
 	// A Sentinel learns of replicas from its master every 10 s: those that are
@@ -47,7 +53,8 @@ func StartRedisSentinels(ctx context.Context, replicas, sentinels int) (_ *Redis
 	if err := s.Master.await(ctx, "all replicas are linked", s.Master.hasReplicas(replicas)); err != nil {
 		return nil, err
 	}
-	if s.Sentinels, err = startGroup(ctx, sentinels, RedisOptions{sentinel: sentinelConfig(s.Master, sentinels/2+1), near: s.Master}); err != nil {
+	o.ReplicaOf, o.Args, o.sentinel = nil, nil, sentinelConfig(s.Master, sentinels/2+1)
+	if s.Sentinels, err = startGroup(ctx, sentinels, o); err != nil {
 		return nil, err
 	}
 	for _, r := range s.Sentinels {
@@ -61,7 +68,13 @@ func StartRedisSentinels(ctx context.Context, replicas, sentinels int) (_ *Redis
 // NeedRedisSentinels is StartRedisSentinels for a test, as NeedRedis is.
 func NeedRedisSentinels(t testing.TB, replicas, sentinels int) *RedisSentinels {
 	t.Helper()
-	s, err := StartRedisSentinels(t.Context(), replicas, sentinels)
+	return NeedRedisSentinelsWith(t, replicas, sentinels, RedisOptions{})
+}
+
+// NeedRedisSentinelsWith is [NeedRedisSentinels] with options. Args are not for the Sentinels.
+func NeedRedisSentinelsWith(t testing.TB, replicas, sentinels int, o RedisOptions) *RedisSentinels {
+	t.Helper()
+	s, err := startRedisSentinels(t.Context(), replicas, sentinels, o)
 	if err != nil {
 		skipOrFail(t, "redis", redisCure, err)
 	}
@@ -82,11 +95,16 @@ func (s *RedisSentinels) Stop() error {
 }
 
 func sentinelConfig(master *Redis, quorum int) string {
+	downAfter, failoverTimeout := 500, 3000
+	if master.o.Stock { // those of the tutorial in Redis' manual
+		downAfter, failoverTimeout = 5000, 60000
+	}
+	ip, port := master.o.announcement(master.addr)
 	return fmt.Sprintf(`sentinel announce-ip 127.0.0.1
-sentinel monitor %[1]s %[2]s %[3]d %[4]d
-sentinel down-after-milliseconds %[1]s 500
-sentinel failover-timeout %[1]s 3000
-`, SentinelMaster, master.Host(), master.Port(), quorum)
+sentinel monitor %[1]s %[2]s %[3]s %[4]d
+sentinel down-after-milliseconds %[1]s %[5]d
+sentinel failover-timeout %[1]s %[6]d
+`, SentinelMaster, ip, port, quorum, downAfter, failoverTimeout)
 }
 
 // hasReplicas looks whether that many are linked and in step.

@@ -1,0 +1,115 @@
+package catalog
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/postgres"
+)
+
+func postgresSetups() []Setup {
+	return []Setup{
+		{Name: "postgres", Page: "postgres", RestartEndsLocks: true, deploy: deployPostgres("")},
+		{Name: "postgres-pgbouncer", Page: "postgres", RestartEndsLocks: true, deploy: deployPostgres("session")},
+		{Name: "postgres-pool", Page: "postgres", RestartEndsLocks: true, deploy: deployPostgres(""), client: pgxPoolClient},
+	}
+}
+
+// Postgres is the Admin of advisory locks and of the table on Postgres, both in the database
+// app. The administrator is postgres, who needs no password.
+type Postgres struct {
+	Primary *testserver.Postgres  // at the start
+	Pooler  *testserver.PgBouncer // nil without one
+
+	options testserver.PostgresOptions
+}
+
+// Exec runs statements on a server as the administrator: see [ExecSQL].
+func (*Postgres) Exec(t testing.TB, server *testserver.Postgres, statements ...string) *sql.DB {
+	t.Helper()
+	return ExecSQL(t, "pgx", "postgres://postgres@"+server.Addr()+"/app?sslmode=disable", statements...)
+}
+
+// Console runs commands, such as RELOAD, in PgBouncer's console.
+func (p *Postgres) Console(t testing.TB, commands ...string) {
+	t.Helper()
+	conn, err := pgconn.Connect(bounded(t), "postgres://postgres:"+Password+"@"+p.Pooler.Addr()+"/pgbouncer?sslmode=disable")
+	must(t, err)
+	defer conn.Close(t.Context())
+	for _, command := range commands {
+		must(t, conn.Exec(bounded(t), command).Close())
+	}
+}
+
+// EditPooler changes pgbouncer.ini or users.txt, and has PgBouncer read it.
+func (p *Postgres) EditPooler(t testing.TB, file string, edit func(text string) string) {
+	t.Helper()
+	editFile(t, filepath.Join(p.Pooler.Dir(), file), edit)
+	p.Console(t, "RELOAD")
+}
+
+// AddStandby starts a streaming standby of a server, with its users and data.
+func (p *Postgres) AddStandby(t testing.TB, of *testserver.Postgres) *testserver.Postgres {
+	t.Helper()
+	o := p.options
+	o.StandbyOf = of
+	return testserver.NeedPostgres(t, o)
+}
+
+// deployPostgres puts a PgBouncer in front, unless poolMode is empty.
+func deployPostgres(poolMode string) func(testing.TB, Options) *Deployment {
+	return func(t testing.TB, o Options) *Deployment {
+		Printed(t, PagePath("postgres"), `Rights needed \| to log in`)
+		p := &Postgres{options: testserver.PostgresOptions{Own: true, Stock: !o.Tuned, TLS: o.TLS, Settings: o.Settings}}
+		p.Primary = testserver.NeedPostgres(t, p.options)
+		editFile(t, filepath.Join(p.Primary.Dir(), "pg_hba.conf"), func(text string) string {
+			return "host all " + User + " 127.0.0.0/8 scram-sha-256\n" + text
+		})
+		ExecSQL(t, "pgx", p.Primary.URL(), "SELECT pg_reload_conf()", "CREATE ROLE "+User+" LOGIN PASSWORD '"+Password+"'", "CREATE DATABASE app")
+		d := &Deployment{Certs: p.Primary.Certs(), Servers: []Server{p.Primary}, Admin: p}
+		if poolMode != "" {
+			p.startPooler(t, poolMode, o.Pooler)
+			d.Servers = append(d.Servers, p.Pooler)
+		}
+		d.URL = loginURL("postgres", o.Route(d.Servers[len(d.Servers)-1].Addr())) + "/app"
+		d.FencedURL = d.URL
+		return d
+	}
+}
+
+func (p *Postgres) startPooler(t testing.TB, mode string, settings []string) {
+	p.Pooler = testserver.NeedPgBouncer(t, p.Primary, mode, append([]string{"admin_users = postgres"}, settings...)...)
+	editFile(t, filepath.Join(p.Pooler.Dir(), "users.txt"), func(string) string {
+		return fmt.Sprintf("%q %q\n%q %[2]q\n", "postgres", Password, User)
+	})
+	p.EditPooler(t, "pgbouncer.ini", func(text string) string {
+		return strings.Replace(text, "auth_type = trust", "auth_type = scram-sha-256", 1)
+	})
+}
+
+func pgxPoolClient(ctx context.Context, url string, opts []lock.SetupOption) (lock.Locker, io.Closer, error) {
+	pool, err := pgxpool.New(ctx, url)
+	if err != nil {
+		return nil, nil, err
+	}
+	l, err := postgres.New(ctx, pool, postgres.Options{}, opts...)
+	return l, poolCloser{pool}, err
+}
+
+type poolCloser struct{ pool *pgxpool.Pool }
+
+func (p poolCloser) Close() error {
+	p.pool.Close()
+	return nil
+}
