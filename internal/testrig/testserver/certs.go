@@ -21,7 +21,7 @@ import (
 // Certs are the PEM files of one server with TLS. The server takes clients with
 // and without a certificate.
 type Certs struct {
-	CA        string // signed the server's certificate, which is for 127.0.0.1, ::1 and localhost
+	CA        string // signed the server's certificate, which is for 127.0.0.1, ::1, localhost and *.interlock.test
 	Cert, Key string // a client's
 
 	serverCert, serverKey string
@@ -90,7 +90,7 @@ func template(name string) *x509.Certificate {
 		Subject:      pkix.Name{CommonName: name},
 		NotBefore:    now.Add(-time.Hour),
 		NotAfter:     now.Add(24 * time.Hour),
-		DNSNames:     []string{"localhost"},
+		DNSNames:     []string{"localhost", "*.interlock.test"},
 		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
