@@ -31,7 +31,7 @@ func (s *Store) Checkup(ctx context.Context) (all []checkup.Finding, err error) 
 		}
 		return nil
 	})
-	return all, err
+	return all, classifyError(err)
 }
 
 func (c *conn) checkRole(ctx context.Context) ([]checkup.Finding, error) {

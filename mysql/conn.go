@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -13,12 +14,13 @@ import (
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 const (
-	// connectTimeout bounds the making of a connection. It leaves room for two nameservers
-	// that do not answer, which cost 5 s each.
-	connectTimeout = 15 * time.Second
+	// connectTimeout bounds the making of a connection, with the lookup.
+	connectTimeout = dialer.CallbackTimeout
 	// slowDial is the dial time above which an idle session is kept open, because a
 	// TryAcquire might not have the time to make another.
 	slowDial = 2 * time.Second
@@ -51,28 +53,45 @@ func lockConfig(config *client.Config) *client.Config {
 	return config
 }
 
+// attachDialer makes config connect through a new Dialer, which the caller must close. probe is
+// [dialer.Config.Probe], and may be nil.
+func attachDialer(config *client.Config, probe func(context.Context, string) error) *dialer.Dialer {
+	d := dialer.New(dialer.Config{Dial: config.DialFunc, Probe: probe})
+	config.DialFunc = d.Dial
+	return d
+}
+
 // dial connects and checks the server. It calls progress after each step that the server
-// has answered. It returns when ctx ends, even if a function in config does not.
-func dial(ctx context.Context, config *client.Config, progress func()) (*conn, error) {
+// has answered. It returns when ctx ends, even if a function in the Config does not.
+func (s *Store) dial(ctx context.Context, progress func()) (*conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	c, done := new(conn), make(chan error)
-	go func() {
-		select {
-		case done <- c.open(ctx, config.Clone(), progress):
-		case <-ctx.Done():
-			c.close()
+	c, err := await.Call(ctx, func() (*conn, error) { return s.dialWritable(ctx, progress) }, (*conn).close)
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("connecting to %s: %w", s.config.Addr, err)
+	}
+	return c, err
+}
+
+// dialWritable tries the addresses of the host until one can serve. Otherwise it returns the
+// outcome of the last: an error, or a read-only connection.
+func (s *Store) dialWritable(ctx context.Context, progress func()) (*conn, error) {
+	for tried := 1; ; tried++ {
+		c := new(conn)
+		err := c.open(ctx, s.config.Clone(), progress)
+		if c.raw != nil && (c.readOnly || err != nil && !isSetupMistake(err) && !errors.Is(err, driver.ErrUnsupported)) {
+			dialer.Avoid(c.raw.Conn)
+			host, _, _ := net.SplitHostPort(s.config.Addr)
+			if addrs, _ := s.dialer.Lookup(ctx, host); tried < len(addrs) {
+				c.close()
+				continue
+			}
 		}
-	}()
-	select {
-	case err := <-done:
 		if err != nil {
 			c.close()
-			return nil, classifyError(err)
+			return nil, err
 		}
 		return c, nil
-	case <-ctx.Done():
-		return nil, classifyError(fmt.Errorf("connecting to %s: %w", config.Addr, ctx.Err()))
 	}
 }
 
@@ -90,9 +109,6 @@ func (c *conn) open(ctx context.Context, config *client.Config, progress func())
 		progress()
 	}
 	began, dialFunc := time.Now(), config.DialFunc
-	if dialFunc == nil {
-		dialFunc = new(net.Dialer).DialContext
-	}
 	config.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		raw, err := dialFunc(ctx, network, addr)
 		if err != nil {
@@ -140,18 +156,19 @@ func (s *Store) getConn(ctx context.Context, progress func()) (*conn, error) {
 		select {
 		case <-c.raw.done:
 		default:
-			if driver.Now().Sub(c.opened) < maxIdle {
+			if driver.Now().Sub(c.opened) < maxIdle && !dialer.Moved(c.raw.Conn) {
 				progress()
 				return c, nil
 			}
 		}
 		c.close()
 	}
-	return dial(ctx, s.config, progress)
+	return s.dial(ctx, progress)
 }
 
 // withConn calls use with a connection that carries no claim's lock, and then keeps it as
-// the spare. So the connection that Open has made also serves the first call.
+// the spare. So the connection that Open has made also serves the first call. The caller
+// classifies the error.
 func (s *Store) withConn(ctx context.Context, use func(*conn) error) error {
 	c, err := s.getConn(ctx, func() {})
 	if err != nil {
@@ -159,7 +176,7 @@ func (s *Store) withConn(ctx context.Context, use func(*conn) error) error {
 	}
 	if err = use(c); err != nil || !s.spare.CompareAndSwap(nil, c) {
 		c.close()
-		return classifyError(err)
+		return err
 	}
 	kept, cancel := context.WithTimeout(s.life, c.opened.Add(maxIdle).Left(driver.Now()))
 	context.AfterFunc(kept, func() {

@@ -64,7 +64,7 @@ func (c *conn) checkLocks(ctx context.Context, mark string, timeout time.Duratio
 	defer cancel()
 	seconds := int(timeout / time.Second)
 	if _, err := c.ExecContext(ctx, fmt.Sprintf("SET SESSION autocommit=1, wait_timeout=%d, net_read_timeout=%[1]d", seconds)); err != nil {
-		return classifyError(err)
+		return err
 	}
 	var ok sql.NullBool
 	err := c.QueryRowContext(ctx, fmt.Sprintf(
@@ -72,5 +72,5 @@ func (c *conn) checkLocks(ctx context.Context, mark string, timeout time.Duratio
 	if err == nil && !ok.Bool {
 		return errLockSemantics
 	}
-	return classifyError(err)
+	return err
 }

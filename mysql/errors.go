@@ -8,7 +8,7 @@ import (
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 var (
@@ -18,28 +18,20 @@ var (
 	errLockSemantics = fmt.Errorf("%w: the server does not support several named locks per connection, or ignores wait_timeout: use MySQL 5.7.5 or MariaDB 10.0.2, or newer", driver.ErrUnsupported)
 )
 
-// transientCodes has the numbers of errors that may be temporary.
-var transientCodes = []uint16{
-	1037, 1038, 1041, // out of memory
-	1021, 1135, // no room on the disk, or for another thread
-	1040, 1129, 1203, 1226, // too many connections, or too many that broke, or another limit of the user
-	1053, 1927, 3032, 3168, 4031, // the server shuts down, is offline for a while, or has ended the connection
-	1317, 1969, 3024, // the statement was interrupted, or took too long
+// classifyError marks an error as permanent or temporary.
+func classifyError(err error) error { return errclass.Classify(err, isPermanent) }
+
+// isPermanent reports whether an error lasts until the client's configuration or rights change.
+func isPermanent(err error) bool {
+	login := []error{client.ErrNoTLS, client.ErrCleartextPassword, client.ErrNativePassword, client.ErrOldPassword, client.ErrUnknownPlugin}
+	return errclass.PermanentInMySQL(err) || slices.ContainsFunc(login, func(e error) bool { return errors.Is(err, e) })
 }
 
-// classifyError wraps an error with ErrUnavailable if it may be temporary: if the connection
-// broke, or the server refused the statement with one of the transientCodes.
-func classifyError(err error) error {
-	var refusal *client.MySQLError
-	switch {
-	case err == nil, errors.Is(err, driver.ErrUnavailable), errors.Is(err, driver.ErrUnsupported):
-		return err
-	case urltls.IsLasting(err), errors.Is(err, client.ErrNoTLS):
-		return err
-	case errors.Is(err, client.ErrCleartextPassword), errors.Is(err, client.ErrNativePassword), errors.Is(err, client.ErrOldPassword), errors.Is(err, client.ErrUnknownPlugin):
-		return err
-	case errors.As(err, &refusal) && !slices.Contains(transientCodes, refusal.Number):
-		return err
-	}
-	return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+// isSetupMistake is isPermanent for Open, where an unknown database or setting is a typo too.
+func isSetupMistake(err error) bool {
+	return isPermanent(err) || slices.Contains([]int{
+		1049, 1102, // an unknown or invalid database
+		1054, 1064, 1193, 1228, 1229, 1231, 1232, 1238, 1621, // a variable or value that a session cannot have
+		1115, 1253, 1273, 1298, // an unknown character set, collation or time zone
+	}, errclass.MySQLNumber(err))
 }

@@ -44,7 +44,7 @@ func (s *Store) Inspect(ctx context.Context, name string) (entries []driver.Entr
 		}
 		return nil
 	})
-	return entries, err
+	return entries, classifyError(err)
 }
 
 // holdersOf returns the id of the connection that has each named lock, or 0.
@@ -57,7 +57,7 @@ func (c *conn) holdersOf(ctx context.Context, names ...string) ([]int64, error) 
 		into[i], columns[i] = &ids[i], "IFNULL(IS_USED_LOCK('"+name+"'), 0) id"
 	}
 	err := c.QueryRowContext(ctx, "SELECT "+strings.Join(columns, ", ")).Scan(into...)
-	return ids, classifyError(err)
+	return ids, err
 }
 
 // clientAddrs returns the addresses of the connections that the user may see, by id.

@@ -2,10 +2,14 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	client "github.com/go-sql-driver/mysql"
+
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 const (
@@ -64,26 +68,44 @@ func (s *session) keepAliveLoop(ctx context.Context) {
 	}
 }
 
-// verifyLoop ends the session when a new connection reaches a writable server that does not
-// know it. Other clients take their locks there, so the session's locks exclude nobody. A
-// maximum age would not do: a connection cannot be replaced while it has locks.
+// verifyLoop ends the session when new connections reach another server. Other clients take
+// their locks there, so the session's locks exclude nobody. A maximum age would not do: a
+// connection cannot be replaced while it has locks. The Dialer knows only of a name that
+// moves, not of a virtual address or a TCP proxy that does.
 func (s *session) verifyLoop(ctx context.Context, store *Store) {
-	for {
+	for last, confirmed := s.conn.opened, false; ; {
 		select {
-		case <-time.After(verifyInterval):
+		case <-time.After(pingInterval):
 		case <-ctx.Done():
 			return
 		}
-		c, err := dial(ctx, store.config, func() {})
-		if err != nil {
-			continue // a server that is full, say, still has the session
+		moved := dialer.Moved(s.conn.raw.Conn)
+		if (!moved || confirmed) && driver.Now().Sub(last) < verifyInterval {
+			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
-		ids, err := c.holdersOf(bounded, s.mark)
-		cancel()
-		c.close()
-		if err == nil && ids[0] == 0 {
+		last = driver.Now()
+		known, err := store.knowsSession(ctx, s.mark)
+		switch _, refused := errors.AsType[*client.MySQLError](err); {
+		case known:
+			if confirmed = moved; moved {
+				s.retire() // the server has a new address, and the old one may go
+			}
+		case err == nil, refused && moved && !confirmed: // a server that refuses us may serve others
 			s.end(errMoved)
 		}
 	}
+}
+
+// knowsSession reports whether a new connection reaches the writable server that has the
+// session with this mark.
+func (s *Store) knowsSession(ctx context.Context, mark string) (bool, error) {
+	c, err := s.dial(ctx, func() {})
+	if err != nil {
+		return false, err
+	}
+	defer c.close()
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	ids, err := c.holdersOf(ctx, mark)
+	return err == nil && ids[0] != 0, err
 }

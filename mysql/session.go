@@ -60,7 +60,7 @@ func newSession(store *Store, timeout time.Duration) *session {
 func (s *session) run(store *Store) {
 	err := s.connect(store)
 	if err != nil {
-		s.end(err)
+		s.end(classifyError(err))
 	}
 	<-s.turn
 	if err != nil {

@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -13,12 +14,15 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
 // Store keeps locks in one server. Its methods may be called concurrently.
 type Store struct {
 	config *client.Config
+	dialer *dialer.Dialer
 	prefix string
 	slots  slot.Numbered
 	spare  atomic.Pointer[conn] // see withConn
@@ -37,6 +41,7 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 		return nil, fmt.Errorf("%w: network %q requires Config.DialFunc; RegisterDialContext is not supported", lock.ErrInvalid, config.Net)
 	}
 	s := &Store{config: lockConfig(config), prefix: o.Prefix, sessions: make(map[time.Duration]*session)}
+	s.dialer = attachDialer(s.config, nil) // verifyLoop decides when a session ends
 	s.life, s.stop = context.WithCancel(context.Background())
 	err := s.withConn(ctx, func(c *conn) error {
 		if c.readOnly && checkup.IsReadOnly(ctx) {
@@ -45,8 +50,7 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 		return c.checkLocks(ctx, newMark(), time.Minute)
 	})
 	if err != nil {
-		s.stop()
-		return nil, err
+		return nil, errors.Join(errclass.Classify(err, isSetupMistake), s.Close())
 	}
 	return s, nil
 }
@@ -125,6 +129,7 @@ func (s *Store) Close() error {
 		c.close() // before the process exits, or the server logs an aborted connection
 	}
 	s.stop()
+	s.dialer.Close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, on := range s.sessions {
