@@ -63,7 +63,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			all = append(all, checkup.Finding{
 				Grave: s.quarantineLeft() > 0, What: fmt.Sprintf("%s: in quarantine after a start or flush: no vote for another %v", n.addr, wait.Round(time.Second)),
 				Why:  "the server may have lost locks that are still held; no lock is granted without a quorum",
-				Mend: "wait for max_ttl, counted from the first connection of a program that takes locks",
+				Mend: "if no Locker is open, start the quarantine with: interlock run --url URL warm-up -- true; then wait for max_ttl",
 			})
 		}
 	}

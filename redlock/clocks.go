@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,15 +24,16 @@ type clocks struct {
 
 // clock says how far one clock is ahead of another.
 type clock struct {
-	ahead time.Duration
-	fuzz  time.Duration  // the greatest error of ahead
-	at    driver.Instant // when it was measured; zero for never
-	until driver.Instant // a server has no vote before this
+	ahead  time.Duration
+	fuzz   time.Duration  // the greatest error of ahead
+	at     driver.Instant // when it was measured; zero for never
+	until  driver.Instant // a server has no vote before this
+	skewed bool           // nor while it is far from a majority that agrees
 }
 
 const (
-	// clocksApart is how far apart the clocks of servers may be at the first look, when
-	// nobody can say whether one has just jumped.
+	// clocksApart is how far a server's clock may be from those of a majority. At the first look,
+	// nobody can say whether one that is further has just jumped.
 	clocksApart = 500 * time.Millisecond
 	// A clock may move against another by clockSlack, and by one part in clockDrift of the
 	// time since the last look. That allows for delays on a busy machine.
@@ -136,7 +138,7 @@ func (j *clockCheck) level(shift, fuzz time.Duration) (n int) {
 func (c *clocks) steady(j *clockCheck, i int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return j.most >= c.quorum && j.servers[i].level && c.servers[i].until.Reached(j.now)
+	return j.most >= c.quorum && j.servers[i].level && !c.servers[i].skewed && c.servers[i].until.Reached(j.now)
 }
 
 // settle stores a comparison that is final, since no more samples will come. If no
@@ -158,6 +160,21 @@ func (c *clocks) settle(j *clockCheck) {
 			s.until = j.now.Add(c.maxTTL)
 		}
 	}
+	agreed := slices.ContainsFunc(c.servers, c.isNearMajority)
+	for i, s := range c.servers {
+		c.servers[i].skewed = agreed && !s.at.IsZero() && !c.isNearMajority(s)
+	}
+}
+
+// isNearMajority reports whether a majority's clocks are within clocksApart of s. c.mu is held.
+func (c *clocks) isNearMajority(s clock) bool {
+	near := 0
+	for _, other := range c.servers {
+		if !s.at.IsZero() && !other.at.IsZero() && (s.ahead-other.ahead).Abs() <= clocksApart+s.fuzz+other.fuzz {
+			near++
+		}
+	}
+	return near >= c.quorum
 }
 
 // why returns why a server's clock keeps it from voting, or nil if it does not.
@@ -177,8 +194,11 @@ func (c *clocks) why(j *clockCheck, i int) error {
 	if apart < 0 {
 		side = "behind"
 	}
-	return fmt.Errorf("%w: server clock jumped or is not synchronized (%v %s the others): no vote for another %v",
-		driver.ErrUnavailable, apart.Abs(), side, max(left, 0).Round(time.Millisecond))
+	until := fmt.Sprint("for another ", max(left, 0).Round(time.Millisecond))
+	if c.servers[i].skewed {
+		until = "until it is corrected"
+	}
+	return fmt.Errorf("%w: server clock jumped or is not synchronized (%v %s the others): no vote %s", driver.ErrUnavailable, apart.Abs(), side, until)
 }
 
 // now returns the time in µs since 1970, by the majority's clock, or by the machine's

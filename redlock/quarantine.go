@@ -28,21 +28,23 @@ func newQuarantine(maxTTL time.Duration, enabled bool) *quarantine {
 }
 
 // observeMark stores the mark that a server has now. The quarantine counts by our own clock,
-// since the server's may be wrong. Only on first contact must we trust the server's own
-// age of the mark. A server that writes each change to disk keeps the time in its mark
-// over a restart, and so its vote.
+// since the server's may be wrong. The server's own age of a new mark is taken off, but no more
+// than the time since we last heard from it. A server that writes each change to disk keeps the
+// time in its mark over a restart, and so its vote.
 func (q *quarantine) observeMark(mark string, s sample) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.last = s
 	if q.mark == "" || since(q.mark) != since(mark) {
-		left := q.maxTTL
-		if ms, err := strconv.ParseInt(since(mark), 10, 64); err == nil && q.mark == "" {
-			left -= max(s.clock-time.Duration(ms)*time.Millisecond, 0)
+		var age time.Duration
+		if ms, err := strconv.ParseInt(since(mark), 10, 64); err == nil {
+			age = s.clock - time.Duration(ms)*time.Millisecond
 		}
-		q.until = s.got.Add(left)
+		if q.mark != "" {
+			age = min(age, s.got.Sub(q.last.got))
+		}
+		q.until = s.got.Add(q.maxTTL - max(age, 0))
 	}
-	q.mark = mark
+	q.mark, q.last = mark, s
 }
 
 func since(mark string) string {

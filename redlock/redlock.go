@@ -16,7 +16,8 @@
 // A server that may have lost locks has no vote for MaxTTL: one that was restarted, unless it
 // syncs every write; one that was flushed or promoted; and one whose clock jumped against the
 // others. So no lock is granted for MaxTTL after all servers have lost power, nor after their
-// first start, unless Quarantine is Off. See docs/backends/redlock.md.
+// first start, unless Quarantine is Off. That time counts from when a Locker finds it out, and an
+// open Locker looks every few seconds. See docs/backends/redlock.md.
 //
 // # How it waits
 //
@@ -201,6 +202,9 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	if err := s.connect(ctx, log); err != nil {
 		s.Close() //nolint:errcheck // the reason is err
 		return nil, err
+	}
+	if !s.readOnly {
+		go s.watch()
 	}
 	return s, nil
 }

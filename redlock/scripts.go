@@ -352,7 +352,7 @@ local function revokeReader(id)
 end
 `
 
-// counterLua is opCounter. It replies with a number that the next token must exceed.
+// counterLua is opCounter. It replies with the counter as it was.
 const counterLua = `
 local function counter(key, token)
   local last = tonumber(string.match(held or '0', '^%d+$') or '')
@@ -362,7 +362,7 @@ local function counter(key, token)
   if token > last then
     redis.call('SET', key, decimal(token))
   end
-  return math.max(last, us)
+  return last
 end
 `
 

@@ -14,15 +14,16 @@ import (
 
 // A fencing token takes two round trips:
 //
-//  1. Each server that grants the lock returns its counter in the same step, or its time in µs
-//     if that is greater. The token is the greatest of these plus one.
+//  1. Each server that grants the lock returns its counter in the same step. The token is the
+//     greatest of these plus one, or the time in µs if that is greater.
 //  2. The token is written to all servers. A server confirms it only if it granted the lock in
 //     step 1, and has had it ever since. The claim is granted when a majority has confirmed.
 //
 // The confirming majorities of two claims share a server. There one claim read the counter after
 // the other had written it, so its token is greater. Without the condition in step 2, a claim
 // that lost the lock between the steps could get the same token as its successor. The time
-// stands in for a counter that a server has lost.
+// stands in for a counter that a server has lost. It is this machine's, limited to the range of the
+// voting servers' clocks, so no single wrong clock can put its time into the counters.
 
 // needsToken reports whether a grant of the claim comes with a token.
 func (s *store) needsToken(c *driver.Claim) bool {
@@ -64,11 +65,16 @@ func (r *round) issueToken(ctx context.Context, clocks *clockCheck) (token int64
 	}
 	s := r.s
 	var voters uint64
+	var times []int64
 	for i, counter := range r.counters {
-		if s.clocks.steady(clocks, i) { // the time of a clock that has jumped must not stay in the counters
-			token, voters = max(token, counter+1), voters|1<<i
+		if s.clocks.steady(clocks, i) {
+			token, voters, times = max(token, counter+1), voters|1<<i, append(times, r.samples[i].clock.Microseconds())
 		}
 	}
+	if voters == 0 {
+		return 0
+	}
+	token = max(token, min(max(time.Now().UnixMicro(), slices.Min(times)), slices.Max(times))+1)
 	w := &tokenWrite{s: s, clocks: clocks, pending: voters, operations: []operation{s.counterOp(token)}}
 	for k := range r.votes {
 		if v := &r.votes[k]; v.needsToken && v.won(clocks) {

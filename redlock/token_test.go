@@ -63,3 +63,15 @@ func TestInvalidCounterIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// With one of three servers unreachable, nobody can say which of the other two has the right time.
+func TestToken_OneClockIsAhead(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{FakeClock: true})
+	must(t, ss[0].Jump(time.Hour))
+	must(t, ss[2].Kill())
+	token := nextToken(t, open1(t, urlOf(ss.addrs(), "quarantine=off&fencing=counter&max_ttl=2s&ttl=2s")))
+	if ahead := time.Until(time.UnixMicro(int64(token))); ahead.Abs() > time.Minute {
+		t.Errorf("the token is %v ahead of the time", ahead)
+	}
+}

@@ -1,0 +1,35 @@
+package redlock
+
+import (
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock/internal/testrig/testserver"
+)
+
+func TestQuarantine_EndsWhileTheLockerIsIdle_Long(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 2, testserver.RedisOptions{}) // both are needed
+	l := open1(t, urlOf(ss.addrs(), "max_ttl=2s&ttl=2s"))
+	must(t, ss[0].Restart())
+	must(t, admin(t, ss[1].Addr()).FlushAll(t.Context()).Err())
+	for _, addr := range ss.addrs() {
+		c := admin(t, addr)
+		within(t, 4*watchInterval, addr+" has a mark", func() bool { return c.Exists(t.Context(), "interlock:~mark").Val() == 1 })
+	}
+	time.Sleep(3 * time.Second) // the quarantine
+	tryLock(t, l, "n")
+}
+
+// The page's step for an operator: any Locker that opens starts the quarantine for all others.
+func TestQuarantine_CountsFromAnotherLockersContact(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 1, testserver.RedisOptions{})
+	url := urlOf(ss.addrs(), "max_ttl=1s&ttl=1s")
+	idle := open1(t, url)
+	must(t, ss[0].Restart())
+	must(t, open1(t, url).Close())
+	time.Sleep(1200 * time.Millisecond) // the quarantine
+	tryLock(t, idle, "a")
+	tryLock(t, open1(t, url), "b")
+}
