@@ -1,12 +1,10 @@
 package kubernetes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -22,13 +21,45 @@ var _ checkup.Patient = (*store)(nil)
 // probeKey is the key of no lock, since it has no prefix.
 const probeKey = "interlock-probe"
 
-// checkRights tries each verb. Writes are dry runs, which still pass admission and quotas.
+// checkServer reads a Lease. After silence or a 5xx it tries again on a new connection, which
+// may reach another of the usual three API servers.
+func (l *leases) checkServer(ctx context.Context) error {
+	request := l.request(http.MethodGet, l.namespace).Name(leaseName(probeKey))
+	for attempt, again := 0, true; attempt < 2 && again; attempt++ {
+		limited, cancel := context.WithTimeout(ctx, connectTimeout)
+		header, err := l.sendOnce(limited, request, nil)
+		silent := header == nil && limited.Err() != nil
+		cancel()
+		switch {
+		case isMissingLease(err) && header.Get("Date") != "":
+			return nil
+		case apierrors.IsTooManyRequests(err):
+			sleep(ctx, retryAfter(header))
+		case silent || statusCode(err)/100 == 5:
+			l.disconnect()
+			sleep(ctx, 100*time.Millisecond)
+		default:
+			again = false
+		}
+	}
+	date, err := l.do(ctx, request, nil)
+	switch {
+	case err != nil && !isMissingLease(err):
+		return errclass.Classify(l.explain(err, "get"), l.isSetupMistake)
+	case date.IsZero():
+		return errNoDate
+	}
+	return nil
+}
+
+// checkRights tries each verb, one at a time, since a busy server limits a client's concurrent
+// requests. Writes are dry runs, which still pass admission and quotas.
 func (l *leases) checkRights(ctx context.Context) error {
-	if _, err := l.Read(ctx, []string{probeKey}); err != nil { // alone, so that the others share its connection
+	if err := l.checkServer(ctx); err != nil {
 		return err
 	}
 	probe := newLease(&lease.Change{Key: probeKey, KeepUntil: time.Now()})
-	probes := []struct {
+	for _, p := range []struct {
 		verb    string
 		request *rest.Request
 	}{
@@ -36,23 +67,19 @@ func (l *leases) checkRights(ctx context.Context) error {
 		{"update", l.request(http.MethodPut, l.namespace).Name(probe.Name).Param("dryRun", "All").Body(probe)},
 		{"delete", l.request(http.MethodDelete, l.namespace).Name(probe.Name).Param("dryRun", "All")},
 		{"list", l.request(http.MethodGet, l.namespace).Param("fieldSelector", "metadata.name="+probe.Name)},
+	} {
+		// A full quota is no reason to refuse Open, since existing Leases still work.
+		if _, err := l.do(ctx, p.request, nil); err != nil && !isMissingLease(err) && !isQuota(err) {
+			return errclass.Classify(l.explain(err, p.verb), l.isSetupMistake)
+		}
 	}
-	errs := make([]error, len(probes)+1)
-	var wg sync.WaitGroup
-	for i, p := range probes {
-		wg.Go(func() {
-			if _, err := l.do(ctx, p.request, nil); !isMissingLease(err) && !isQuotaExceeded(err) {
-				errs[i] = l.classifyError(err, p.verb)
-			}
-		})
-	}
-	if w, err := l.watch(ctx, probeKey, "0"); err == nil {
+	w, err := l.watch(ctx, probeKey, "0")
+	if err == nil {
 		w.Stop()
-	} else if !apierrors.IsTooManyRequests(err) { // the watch cache is starting, and the request was authorized
-		errs[len(probes)] = l.classifyError(err, "watch")
+	} else if apierrors.IsTooManyRequests(err) { // as while the watch cache is starting; waiters then poll
+		return nil
 	}
-	wg.Wait()
-	return cmp.Or(errs...)
+	return errclass.Classify(l.explain(err, "watch"), l.isSetupMistake)
 }
 
 // maxSkew is the difference of clocks that doctor reports. The Date header has whole seconds.

@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -12,51 +11,104 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/go-logr/logr"
 	coordination "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/transport"
 	"k8s.io/client-go/util/connrotation"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 const apiPath = "/apis/coordination.k8s.io/v1"
 
-// minSilence is how long a request must go without any reply before its connection counts as
-// dead. It is below the shortest timeout of a renewal.
-const minSilence = 900 * time.Millisecond
+// connectTimeout is how long a new connection may take to answer before the next address is tried.
+const connectTimeout = 3 * time.Second
 
 // conn sends requests for Leases. It does not use the typed client, which hides the Date
 // header and links every API group.
 type conn struct {
-	client    *rest.RESTClient
-	transport http.RoundTripper
-	replies   atomic.Int64
-	reset     func() // drops the connections
-	owned     bool
+	client     *rest.RESTClient
+	transport  http.RoundTripper
+	served     atomic.Int64 // counts the requests that a server has carried out or rejected
+	fixedToken bool         // the credentials are a token that is never read again
+	replace    func()       // asks for new connections
+	disconnect func()       // closes the connections, if they are its own
+	close      func()
 }
 
 // connFromConfig makes connections of its own.
-func connFromConfig(config *rest.Config) (*conn, error) {
-	dialer := connrotation.NewDialer((&net.Dialer{Timeout: 30 * time.Second}).DialContext)
-	config.Dial, config.UserAgent, config.Timeout = dialer.DialContext, "interlock", 0
+func connFromConfig(config *rest.Config, namespace string) (*conn, error) {
+	config.UserAgent, config.Timeout = "interlock", 0
 	if config.Proxy == nil { // the default, but set it keeps the transport out of client-go's global cache
 		config.Proxy = utilnet.NewProxierWithNoProxyCIDR(http.ProxyFromEnvironment)
 	}
-	transport, err := rest.TransportFor(config)
+	var d *dialer.Dialer
+	d = dialer.New(dialer.Config{Timeout: 30 * time.Second, Probe: func(ctx context.Context, _ string) error {
+		return probeServer(ctx, d, config, namespace)
+	}})
+	open := connrotation.NewDialer(d.Dial)
+	c, err := newConn(config, open.DialContext)
+	if err != nil {
+		d.Close()
+		return nil, err
+	}
+	c.replace, c.disconnect = func() { d.Replace("") }, open.CloseAll
+	c.close = func() {
+		d.Close()
+		open.CloseAll()
+	}
+	return c, nil
+}
+
+func newConn(shared *rest.Config, dial dialer.DialFunc) (*conn, error) {
+	config := *shared
+	config.Dial = dial
+	base, _, err := rest.DefaultServerUrlFor(&config)
 	if err != nil {
 		return nil, err
 	}
-	base, _, err := rest.DefaultServerUrlFor(config)
-	if err != nil {
+	c := &conn{fixedToken: config.BearerToken != "" && config.BearerTokenFile == "", replace: func() {}}
+	if c.transport, err = rest.TransportFor(&config); err != nil {
 		return nil, err
 	}
-	c := &conn{transport: transport, reset: dialer.CloseAll, owned: true}
+	// By itself client-go sends a rejected token for up to 50 s before it reads the file again.
+	tokens := transport.NewCachedFileTokenSource(config.BearerTokenFile)
+	if _, err := tokens.Token(); err == nil {
+		c.transport = transport.ResettableTokenSourceWrapTransport(tokens)(c.transport)
+	}
 	return c, c.init(base)
+}
+
+// probeServer reads a Lease over a new connection. That needs a new transport, since HTTP/2
+// sends all requests over one connection.
+func probeServer(ctx context.Context, d *dialer.Dialer, config *rest.Config, namespace string) error {
+	var works atomic.Bool
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	c, err := newConn(config, func(_ context.Context, network, addr string) (net.Conn, error) {
+		socket, err := d.Dial(ctx, network, addr)
+		if err == nil {
+			context.AfterFunc(ctx, func() {
+				if !works.Load() {
+					dialer.Avoid(socket)
+				}
+				_ = socket.Close()
+			})
+		}
+		return socket, err
+	})
+	if err != nil {
+		return err
+	}
+	if _, err = c.sendOnce(ctx, c.request(http.MethodGet, namespace).Name(leaseName(probeKey)), nil); err != nil && !isMissingLease(err) {
+		return err
+	}
+	works.Store(true)
+	return nil
 }
 
 // connFromClient shares the transport of the user's client.
@@ -71,11 +123,11 @@ func connFromClient(client Client) (*conn, error) {
 		return nil, fmt.Errorf("%w: the client is not for coordination.k8s.io/v1: pass clientset.CoordinationV1()", lock.ErrInvalid)
 	}
 	base.Path, base.RawQuery = root, ""
-	c := &conn{transport: http.DefaultTransport}
+	c := &conn{transport: http.DefaultTransport, disconnect: func() {}, close: func() {}}
 	if theirs.Client != nil && theirs.Client.Transport != nil {
 		c.transport = theirs.Client.Transport
 	}
-	c.reset = func() { utilnet.CloseIdleConnectionsFor(c.transport) }
+	c.replace = func() { utilnet.CloseIdleConnectionsFor(c.transport) }
 	return c, c.init(base)
 }
 
@@ -91,62 +143,4 @@ func (c *conn) init(base *url.URL) (err error) {
 		Negotiator:         runtime.NewClientNegotiator(serializer.NewCodecFactory(scheme).WithoutConversion(), coordination.SchemeGroupVersion),
 	}, nil, &http.Client{Transport: c})
 	return err
-}
-
-// request starts a request that client-go does not repeat.
-func (c *conn) request(method, namespace string) *rest.Request {
-	return c.client.Verb(method).Namespace(namespace).Resource("leases").MaxRetries(0).WarningHandler(rest.NoWarnings{})
-}
-
-type dateKey struct{}
-
-// do sends a request, decodes the reply unless into is nil, and returns the server's clock.
-//
-// A starting API server forbids everything until it has loaded the Roles. So a refusal
-// counts only if it is repeated after the server has said that it is ready.
-func (c *conn) do(ctx context.Context, r *rest.Request, into runtime.Object) (time.Time, error) {
-	date, err := c.send(ctx, r, into)
-	if !apierrors.IsForbidden(err) && !apierrors.IsUnauthorized(err) {
-		return date, err
-	}
-	_, ready := c.send(ctx, c.client.Get().AbsPath("/readyz").SetHeader("Accept", "*/*").MaxRetries(0), nil)
-	if ready != nil && !apierrors.IsUnauthorized(ready) && !apierrors.IsNotFound(ready) {
-		return date, fmt.Errorf("the API server is not ready: %v", err) // %v, so that it is no refusal
-	}
-	return c.send(ctx, r, into)
-}
-
-func (c *conn) send(ctx context.Context, r *rest.Request, into runtime.Object) (date time.Time, err error) {
-	before, sent := c.replies.Load(), time.Now()
-	result := r.Do(context.WithValue(withoutLogs(ctx), dateKey{}, &date))
-	if err = result.Error(); err == nil && into != nil {
-		err = result.Into(into)
-	}
-	// HTTP/2 sends everything over one connection, and takes 45 s to find that it is dead.
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && c.replies.Load() == before && time.Since(sent) > minSilence {
-		c.reset()
-	}
-	return date, err
-}
-
-// RoundTrip passes the Date header on to send.
-func (c *conn) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := c.transport.RoundTrip(r)
-	if err != nil {
-		return nil, err
-	}
-	c.replies.Add(1)
-	if date, ok := r.Context().Value(dateKey{}).(*time.Time); ok {
-		*date, _ = http.ParseTime(response.Header.Get("Date"))
-	}
-	return response, nil
-}
-
-// withoutLogs keeps client-go from printing the errors that it also returns.
-func withoutLogs(ctx context.Context) context.Context { return logr.NewContext(ctx, logr.Discard()) }
-
-func (c *conn) close() {
-	if c.owned {
-		c.reset()
-	}
 }

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 var (
@@ -28,31 +29,54 @@ func missingKind(err error) string {
 
 func isMissingLease(err error) bool { return missingKind(err) == "leases" }
 
-// isQuotaExceeded is no reason to refuse Open, since existing Leases still work.
-func isQuotaExceeded(err error) bool {
-	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
+func isQuota(err error) bool {
+	return apierrors.IsForbidden(err) && (strings.Contains(err.Error(), "exceeded quota") || strings.Contains(err.Error(), "status unknown for quota"))
 }
 
-// classifyError wraps the error of a request with ErrUnavailable, or with ErrRefused and the remedy.
-func (l *leases) classifyError(err error, verb string) error {
-	status, answered := errors.AsType[*apierrors.StatusError](err)
-	switch {
-	case err == nil:
-		return nil
-	case missingKind(err) == "namespaces":
-		return fmt.Errorf("%w: %w; run: kubectl create namespace %s", lock.ErrRefused, err, l.namespace)
-	case apierrors.IsUnauthorized(err):
-		return fmt.Errorf("%w: the API server rejects the credentials: %w", lock.ErrRefused, err)
-	case apierrors.IsForbidden(err) && strings.Contains(err.Error(), "cannot "+verb):
-		return fmt.Errorf("%w: %w; check that the namespace exists, and bind this Role to the user: "+
-			"kubectl -n %s create role interlock --resource=leases.coordination.k8s.io --verb=get,list,watch,create,update,delete", lock.ErrRefused, err, l.namespace)
-	case urltls.IsLasting(err), strings.Contains(err.Error(), "getting credentials: exec: executable") && strings.Contains(err.Error(), "not found"),
-		answered && isPermanent(status.ErrStatus.Code):
-		return fmt.Errorf("%w: %s Lease: %w", lock.ErrRefused, verb, err)
+// statusCode returns the HTTP status of a reply that is an error, or 0.
+func statusCode(err error) int32 {
+	if status, ok := errors.AsType[*apierrors.StatusError](err); ok {
+		return status.ErrStatus.Code
 	}
-	return fmt.Errorf("%w: %w", lock.ErrUnavailable, err)
+	return 0
 }
 
-func isPermanent(code int32) bool {
-	return code/100 == 4 && code != http.StatusTooManyRequests && code != http.StatusRequestTimeout && code != http.StatusGone
+var deniedByRBAC = regexp.MustCompile(`cannot \w+ resource`)
+
+func isMissingRight(err error) bool {
+	return apierrors.IsForbidden(err) && deniedByRBAC.MatchString(err.Error())
+}
+
+// isPermanent reports the errors that are permanent after Open. A 401 is none if the
+// credentials can be renewed: a token may expire before the next is in its file. Other 4xx
+// replies come from quotas, admission webhooks and proxies, which change without the client.
+func (c *conn) isPermanent(err error) bool {
+	return isMissingRight(err) || c.fixedToken && apierrors.IsUnauthorized(err) ||
+		strings.Contains(err.Error(), "getting credentials: exec: executable") && strings.Contains(err.Error(), "not found")
+}
+
+// isSetupMistake reports the errors that are permanent at Open.
+func (c *conn) isSetupMistake(err error) bool {
+	code := statusCode(err)
+	return c.isPermanent(err) || code/100 == 4 && code != http.StatusTooManyRequests && code != http.StatusRequestTimeout && code != http.StatusGone
+}
+
+// classifyError gives the error of a request after Open its class and its remedy.
+func (l *leases) classifyError(err error, verb string) error {
+	return errclass.Classify(l.explain(err, verb), l.isPermanent)
+}
+
+func (l *leases) explain(err error, verb string) error {
+	switch {
+	case statusCode(err) == 0:
+		return err
+	case missingKind(err) == "namespaces":
+		return fmt.Errorf("%w; run: kubectl create namespace %s", err, l.namespace)
+	case apierrors.IsUnauthorized(err):
+		return fmt.Errorf("the API server rejects the credentials: %w", err)
+	case isMissingRight(err):
+		return fmt.Errorf("%w; check that the namespace exists, and bind this Role to the user: "+
+			"kubectl -n %s create role interlock --resource=leases.coordination.k8s.io --verb=get,list,watch,create,update,delete", err, l.namespace)
+	}
+	return fmt.Errorf("%s Lease: %w", verb, err)
 }

@@ -28,10 +28,13 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
+	"github.com/interlock-go/lock/internal/testrig/nameserver"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 var must = expect.OK
+
+var dns = nameserver.Install()
 
 // TestMain keeps the tests away from the machine's own cluster.
 func TestMain(m *testing.M) {
@@ -39,6 +42,7 @@ func TestMain(m *testing.M) {
 	os.Unsetenv("KUBERNETES_SERVICE_HOST")
 	os.Unsetenv("KUBERNETES_SERVICE_PORT")
 	os.Unsetenv("KUBERNETES_MASTER")
+	os.Setenv("NO_PROXY", "*")
 	m.Run()
 }
 
@@ -77,8 +81,8 @@ func TestNames(t *testing.T) {
 }
 
 func TestURLMistakes(t *testing.T) {
-	large := filepath.Join(t.TempDir(), "large")
-	must(t, errors.Join(os.WriteFile(large, nil, 0o600), os.Truncate(large, 1<<30)))
+	large, empty := filepath.Join(t.TempDir(), "large"), filepath.Join(t.TempDir(), "empty")
+	must(t, errors.Join(os.WriteFile(empty, nil, 0o600), os.WriteFile(large, nil, 0o600), os.Truncate(large, 1<<30)))
 	for url, text := range map[string]string{
 		"kubernetes://":                                "KUBECONFIG",
 		"kubernetes://Shop":                            "kubernetes://namespace",
@@ -89,6 +93,7 @@ func TestURLMistakes(t *testing.T) {
 		"kubernetes://shop?kubecofig=x":                "kubeconfig",
 		"kubernetes://shop?kubeconfig=/no/such/config": "/no/such/config",
 		"kubernetes://shop?kubeconfig=" + large:        "16 MiB",
+		"kubernetes://shop?kubeconfig=" + empty:        "names no cluster",
 		"kubernetes://shop?context=none":               `"none"`,
 		"k8s://shop":                                   "kubernetes://namespace",
 	} {

@@ -30,6 +30,7 @@ type store struct {
 type leases struct {
 	*conn
 	namespace string
+	budget    budget
 }
 
 // newStore owns c, and closes it after an error.
@@ -41,7 +42,7 @@ func newStore(ctx context.Context, c *conn, o Options) (driver.Store, error) {
 	case !isNamespace(o.Namespace):
 		err = fmt.Errorf("%w: %.70q is not the name of a namespace", lock.ErrInvalid, o.Namespace)
 	case checkup.IsReadOnly(ctx):
-		_, err = l.Read(ctx, []string{probeKey})
+		err = l.checkServer(ctx)
 	default:
 		err = l.checkRights(ctx)
 	}
@@ -105,6 +106,7 @@ func (l *leases) Write(ctx context.Context, changes []lease.Change) ([]lease.Rec
 	case err != nil:
 		return nil, l.classifyError(err, verb)
 	}
+	l.budget.spend(stored.Size())
 	return []lease.Receipt{{Version: versionOf(&stored), Now: now}}, nil
 }
 

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -26,7 +27,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	o := Options{Namespace: strings.Join(u.Hosts, ","), Prefix: u.Str("prefix", "")}
 	kubeconfig := u.Str("kubeconfig", "")
 	overrides := &clientcmd.ConfigOverrides{CurrentContext: u.Str("context", "")}
-	overrides.ClusterInfo.Server = u.Str("server", "")
+	overrides.ClusterInfo.Server, overrides.Context.Namespace = u.Str("server", ""), o.Namespace
 	if _, password := u.Password(); password || u.User != "" || u.Path != "" || o.Namespace != "" && !isNamespace(o.Namespace) {
 		u.Mistake("expected kubernetes://namespace, in lower case; the API server and the credentials come from the pod or a kubeconfig")
 	}
@@ -40,11 +41,11 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
 	}
-	c, err := connFromConfig(config)
+	o.Namespace = namespace
+	c, err := connFromConfig(config, o.Namespace)
 	if err != nil {
 		return nil, fmt.Errorf("%w: kubeconfig: %w", lock.ErrInvalid, err)
 	}
-	o.Namespace = cmp.Or(o.Namespace, namespace)
 	return newStore(ctx, c, o)
 }
 
@@ -60,6 +61,9 @@ func isServerURL(server string) bool {
 	return !strings.ContainsAny(u.Hostname(), ":[]") || err == nil && strings.HasPrefix(u.Host, "[")
 }
 
+// podConfig is a variable for tests, which have no pod.
+var podConfig = rest.InClusterConfig
+
 // loadConfig looks where kubectl does, and then for the pod's service account.
 func loadConfig(kubeconfig string, overrides *clientcmd.ConfigOverrides) (config *rest.Config, namespace string, err error) {
 	if info, err := os.Stat(kubeconfig); err == nil && (info.Size() > maxKubeconfigSize || info.Mode()&os.ModeDevice != 0) {
@@ -68,9 +72,28 @@ func loadConfig(kubeconfig string, overrides *clientcmd.ConfigOverrides) (config
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath, rules.MigrationRules, rules.WarnIfAllMissing = kubeconfig, nil, false
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
-	if config, err = loader.ClientConfig(); clientcmd.IsEmptyConfig(err) {
+	raw, err := loader.RawConfig()
+	if err != nil {
+		return nil, "", fmt.Errorf("kubeconfig: %w", err)
+	}
+	// Not loader.ClientConfig, which takes the pod's cluster for an empty file, and not for a server.
+	config, err = clientcmd.NewNonInteractiveClientConfig(raw, overrides.CurrentContext, overrides, rules).ClientConfig()
+	server := overrides.ClusterInfo.Server
+	onlyServer := err == nil && raw.CurrentContext == "" && overrides.CurrentContext == "" && rest.IsConfigTransportTLS(*config) // http:// gets no token
+	if kubeconfig == "" && (onlyServer || clientcmd.IsEmptyConfig(err)) {
+		if pod, podErr := podConfig(); podErr == nil {
+			pod.Host = cmp.Or(server, pod.Host)
+			config, err = pod, nil
+		} else if !errors.Is(podErr, rest.ErrNotInCluster) && !errors.Is(podErr, os.ErrNotExist) {
+			return nil, "", fmt.Errorf("the pod's service account: %w", podErr)
+		}
+	}
+	switch {
+	case clientcmd.IsEmptyConfig(err) && kubeconfig != "":
+		return nil, "", fmt.Errorf("kubeconfig %s names no cluster: it is empty, or has no current context", kubeconfig)
+	case clientcmd.IsEmptyConfig(err):
 		return nil, "", errNoConfig
-	} else if err != nil {
+	case err != nil:
 		return nil, "", fmt.Errorf("kubeconfig: %w", err)
 	}
 	namespace, _, err = loader.Namespace()
