@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -64,11 +63,14 @@ func (st *store) checkMembers(ctx context.Context, f *findings) error {
 	} else if err != nil {
 		return err
 	}
-	members := slices.DeleteFunc(list.Members, func(m *pb.Member) bool { return m.IsLearner }) // it has no vote
+	members := voters(list)
 	if n := len(members); n == 1 {
 		f.add(false, "there is only one member", "while it is down no lock can be acquired or renewed", "run three members: etcdctl member add")
 	} else if n%2 == 0 {
 		f.add(false, fmt.Sprintf("there are %d members", n), fmt.Sprintf("they tolerate no more failures than %d members", n-1), "add or remove a member")
+	}
+	if len(members) > 1 && st.reachesOneMember(list) {
+		f.add(false, "only one member of the cluster is listed", "while it is down no lock can be acquired or renewed", "list all members")
 	}
 	// The client's endpoints come first: advertised addresses may be unreachable from here.
 	statuses := make(map[uint64]*clientv3.StatusResponse)
@@ -91,8 +93,11 @@ func (st *store) checkMembers(ctx context.Context, f *findings) error {
 
 // endpoints avoids the client's list, which is empty for a moment during a reconnect.
 func (st *store) endpoints() []string {
-	if st.servers != nil || st.leaseClient == nil {
-		return st.servers
+	switch {
+	case st.own != nil:
+		return st.own.config.Endpoints
+	case st.leaseClient == nil:
+		return nil
 	}
 	return st.client.Endpoints()
 }

@@ -202,3 +202,20 @@ func TestCheckupBesideALearner(t *testing.T) {
 		t.Errorf("the doctor says %+v", all)
 	}
 }
+
+func TestGuarantees_NumberOfMembers(t *testing.T) {
+	t.Parallel()
+	three := testserver.NeedEtcd(t, testserver.EtcdOptions{Members: 3}).Addrs()
+	for _, c := range []struct {
+		endpoints []string
+		want      string
+	}{
+		{own(t).Addrs(), "restart, clock jump"},
+		{three[:1], "restart, clock jump"},
+		{three, "restart, server loss, partition, clock jump"},
+	} {
+		if got := lockerOn(t, clientOf(t, c.endpoints)).Guarantees().Survives.String(); got != c.want {
+			t.Errorf("%v survive %s, want %s", c.endpoints, got, c.want)
+		}
+	}
+}

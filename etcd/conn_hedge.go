@@ -38,7 +38,7 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 		err error
 	}
 	answers := make(chan answer, 2*maxCopies)
-	var generation uint64 // of the connections that the last copy used
+	var generation <-chan struct{} // of the connections that the last copy used
 	reconnected := func() bool { return c.sent.Load() < 2*maxCopies && st.connGeneration() != generation }
 	start := func() {
 		generation = st.connGeneration()
@@ -75,17 +75,23 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 			if isInterrupted(a.err) && (c.sent.Load() == 1 || reconnected()) {
 				start()
 			}
-			if failed++; a.err == nil || refused(a.err) || failed == c.sent.Load() {
+			// Another address may serve, so a member that cannot counts as silent for a while.
+			retry := cannotServe(a.err) && c.sent.Load() < maxCopies
+			if failed++; a.err == nil || refused(a.err) || failed == c.sent.Load() && !retry {
 				return a.res, a.err
 			}
 		case <-next.C:
-			if st.latency.observeTimeout(late, st.servers != nil) {
-				st.reconnect()
+			if st.latency.observeTimeout(late, st.own != nil) {
+				st.replaceConns()
 			}
-			if c.sent.Load() < maxCopies || reconnected() {
+			if c.sent.Load() < maxCopies {
 				start()
 			}
 			next.Reset(late)
+		case <-generation:
+			if generation = nil; reconnected() {
+				start()
+			}
 		case <-ctx.Done():
 			var none T
 			return none, ctx.Err()

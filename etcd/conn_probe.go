@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -29,15 +32,41 @@ func (st *store) listMembers(ctx context.Context) (*clientv3.MemberListResponse,
 	return list, err
 }
 
-// probeProxy refuses grpc-proxy. It ignores other errors: locks do not need the member list.
-func (st *store) probeProxy(ctx context.Context) error {
+// probeMembers refuses grpc-proxy, and finds out whether the cluster survives the loss of a
+// member. It ignores other errors: locks do not need the member list.
+func (st *store) probeMembers(ctx context.Context) error {
 	if st.client.Cluster == nil {
 		return nil
 	}
-	if _, err := st.listMembers(ctx); errors.Is(err, errGRPCProxy) {
+	list, err := st.listMembers(ctx)
+	if errors.Is(err, errGRPCProxy) {
 		return err
 	}
+	if err == nil && len(voters(list)) >= 3 && !st.reachesOneMember(list) {
+		st.survives = driver.FaultServer | driver.FaultPartition
+	}
 	return nil
+}
+
+func voters(list *clientv3.MemberListResponse) []*pb.Member {
+	return slices.DeleteFunc(slices.Clone(list.Members), func(m *pb.Member) bool { return m.IsLearner })
+}
+
+// reachesOneMember reports whether the only endpoint is the address of one member. Any other
+// may be a load balancer, or a name for several.
+func (st *store) reachesOneMember(list *clientv3.MemberListResponse) bool {
+	endpoints := st.endpoints()
+	if len(endpoints) != 1 {
+		return false
+	}
+	isEndpoint := func(url string) bool { return url == endpoints[0] || strings.HasSuffix(url, "://"+endpoints[0]) }
+	members := 0
+	for _, m := range list.Members {
+		if slices.ContainsFunc(m.ClientURLs, isEndpoint) {
+			members++
+		}
+	}
+	return members == 1
 }
 
 // probeRights refuses a user who cannot read the epoch keys, as every acquisition does. It

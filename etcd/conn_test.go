@@ -2,13 +2,9 @@ package etcd
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"io"
 	"net"
-	"net/netip"
 	"net/url"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,6 +19,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/testrig/nameserver"
 )
 
 func openURL(t *testing.T, url string) lock.Locker {
@@ -89,50 +86,7 @@ func TestFirstCallAfterIdleDisconnect(t *testing.T) {
 	must(t, err)
 }
 
-// zone maps the first label of a host name to its dnsRecord. No query leaves the process.
-var zone sync.Map
-
-type dnsRecord struct {
-	delay time.Duration
-	addrs []string
-}
-
-func init() {
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		go answerDNS(server)
-		return noDeadline{client}, nil
-	}}
-}
-
-// noDeadline makes a look-up independent of the timeout in resolv.conf.
-type noDeadline struct{ net.Conn }
-
-func (noDeadline) SetDeadline(time.Time) error { return nil }
-
-func answerDNS(conn net.Conn) {
-	defer conn.Close()
-	var size uint16
-	binary.Read(conn, binary.BigEndian, &size)
-	query := make([]byte, size)
-	if _, err := io.ReadFull(conn, query); err != nil || size == 0 {
-		return
-	}
-	const header, typeA = 12, 1
-	end := header
-	for query[end] != 0 {
-		end += 1 + int(query[end])
-	}
-	reply := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[header:end+5]...)
-	if r, ok := zone.Load(string(query[header+1:][:query[header]])); ok && query[end+2] == typeA {
-		time.Sleep(r.(dnsRecord).delay)
-		for _, addr := range r.(dnsRecord).addrs {
-			reply[7]++ // the number of answers
-			reply = append(append(reply, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4), netip.MustParseAddr(addr).AsSlice()...)
-		}
-	}
-	conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(reply))), reply...))
-}
+var names = nameserver.Install()
 
 // twoAddresses returns proxies at 127.0.0.2 and 127.0.0.3, and the port of both.
 func twoAddresses(t *testing.T, first, second string) (a, b *faultproxy.Proxy, port string) {
@@ -152,7 +106,9 @@ func TestSlowLookup(t *testing.T) {
 	t.Parallel()
 	_, proxy := proxied(t, own(t))
 	_, port, _ := net.SplitHostPort(proxy.Addr())
-	zone.Store("slow", dnsRecord{5500 * time.Millisecond, []string{"127.0.0.1"}})
+	names.Set("slow.test", "127.0.0.1")
+	names.Delay("slow.test", time.Hour)
+	defer time.AfterFunc(4*time.Second, func() { names.Delay("slow.test", time.Second) }).Stop() // for the resolver's second attempt
 	l := openURL(t, "etcd://slow.test:"+port)
 	proxy.Cut()
 	_, err := l.TryAcquire(t.Context(), "n")
@@ -163,7 +119,7 @@ func TestFirstAddressFreezes(t *testing.T) {
 	t.Parallel()
 	addr := own(t).Addrs()[0]
 	a, b, port := twoAddresses(t, addr, addr)
-	zone.Store("several", dnsRecord{0, []string{"127.0.0.2", "127.0.0.3"}})
+	names.Set("several.test", "127.0.0.2", "127.0.0.3")
 	h := acquire(t, openURL(t, "etcd://several.test:"+port), "n")
 	a.SetMode(faultproxy.Blackhole)
 	within(t, 25*time.Second, "a renewal through the second address", func() bool { return h.Confirm(t.Context()) == nil && b.Requests() > 0 })
@@ -174,10 +130,10 @@ func TestHostNameMoves_Long(t *testing.T) {
 	t.Parallel()
 	from, to := own(t), own(t)
 	_, _, port := twoAddresses(t, from.Addrs()[0], to.Addrs()[0])
-	zone.Store("moving", dnsRecord{0, []string{"127.0.0.2"}})
+	names.Set("moving.test", "127.0.0.2")
 	l := openURL(t, "etcd://moving.test:"+port)
 	old := acquire(t, l, "old")
-	zone.Store("moving", dnsRecord{0, []string{"127.0.0.3"}})
+	names.Set("moving.test", "127.0.0.3")
 	within(t, 45*time.Second, "the loss of the lock on the old cluster", func() bool { return old.Err() != nil })
 	must(t, acquire(t, l, "n").Confirm(t.Context()))
 	firstKey(t, clientOf(t, to.Addrs()), "n")
@@ -265,7 +221,7 @@ func TestRenewalAfterTheTokenExpired(t *testing.T) {
 func TestRequestSurvivesReconnect(t *testing.T) {
 	t.Parallel()
 	addrs := own(t).Addrs()
-	st, err := newStore(t.Context(), clientOf(t, addrs), Options{}, addrs)
+	st, err := newStore(t.Context(), clientOf(t, addrs), Options{}, newConnector(clientv3.Config{Endpoints: addrs}))
 	must(t, err)
 	defer st.Close()
 	var sent atomic.Int32
@@ -273,8 +229,27 @@ func TestRequestSurvivesReconnect(t *testing.T) {
 		if sent.Add(1) > 2 {
 			return true, nil
 		}
-		st.reconnect()
+		st.reconnect(st.connGeneration())
 		return false, status.Error(codes.Unavailable, "no children to pick from")
 	})
 	must(t, err)
+}
+
+// The member is frozen for longer than a silent connection is kept, and accepts no new ones.
+func TestConfirm_StallWithoutNewConnections(t *testing.T) {
+	t.Parallel()
+	e := own(t)
+	_, proxy := proxied(t, e)
+	_, port, _ := net.SplitHostPort(proxy.Addr())
+	names.Set("full.test", "127.0.0.1")
+	h := acquire(t, openURL(t, "etcd://full.test:"+port), "n")
+	names.Set("full.test", "127.0.0.4") // nobody listens there
+	must(t, e.Members[0].Pause())
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	if h.Confirm(ctx) == nil {
+		t.Error("a frozen member confirmed the lock")
+	}
+	must(t, e.Members[0].Resume())
+	within(t, 15*time.Second, "a renewal on the old connection", func() bool { return h.Confirm(t.Context()) == nil })
 }

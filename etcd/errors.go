@@ -1,7 +1,6 @@
 package etcd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // errUnsettled means that the store gave up after several attempts.
@@ -33,26 +32,14 @@ var advice = []struct {
 	{rpctypes.ErrRequestTooLarge, "request too large; raise --max-request-bytes"},
 }
 
-// classifyError wraps a client's error with advice, or with ErrUnavailable if it may be temporary.
+// classifyError gives a client's error its class and advice.
 func classifyError(err error) error {
-	if err == nil || errors.Is(err, driver.ErrUnavailable) || errors.Is(err, driver.ErrInvalid) || errors.Is(err, driver.ErrUnsupported) {
-		return err
-	}
 	for _, a := range advice {
-		switch {
-		case !errors.Is(err, a.err):
-		case errors.Is(err, rpctypes.ErrNoSpace): // waiters go on once there is room again
-			return fmt.Errorf("%w: %s: %w", driver.ErrUnavailable, a.text, err)
-		case strings.HasPrefix(err.Error(), a.text): // it was here before
-			return err
-		default:
-			return fmt.Errorf("%s: %w", a.text, err)
+		if errors.Is(err, a.err) && !strings.Contains(err.Error(), a.text) {
+			err = fmt.Errorf("%s: %w", a.text, err)
 		}
 	}
-	if isPermanent(err) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+	return errclass.Classify(err, isPermanent)
 }
 
 // refused reports whether the servers refused the request without carrying it out.
@@ -65,19 +52,23 @@ func refused(err error) bool {
 	return errors.Is(err, rpctypes.ErrLeaseNotFound)
 }
 
-// isInterrupted reports whether a request met a broken connection or a member that is
-// stepping down, so that another attempt may succeed at once.
+// isInterrupted reports whether a request met a broken connection or a member that cannot
+// serve, so that another attempt may succeed at once.
 func isInterrupted(err error) bool {
-	return status.Code(err) == codes.Unavailable || errors.Is(err, rpctypes.ErrLeaderChanged) || errors.Is(err, rpctypes.ErrStopped)
+	return status.Code(err) == codes.Unavailable || errors.Is(err, rpctypes.ErrLeaderChanged) || cannotServe(err)
 }
 
-// isPermanent reports whether an error of the connection is permanent.
+// cannotServe reports whether a member answered that it is a learner, is stopping or has no
+// leader. The client has no error of its own for the first, and its code varies.
+func cannotServe(err error) bool {
+	return errors.Is(err, rpctypes.ErrStopped) || errors.Is(err, rpctypes.ErrNoLeader) ||
+		err != nil && strings.HasSuffix(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
+}
+
+// isPermanent reports whether an error lasts until somebody changes a setting.
 func isPermanent(err error) bool {
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return false
-	}
-	if urltls.IsLasting(err) {
-		return true
+	if refused(err) {
+		return !errors.Is(err, rpctypes.ErrNoSpace) && !errors.Is(err, rpctypes.ErrLeaseNotFound)
 	}
 	s, ok := status.FromError(err) // its text is all that is left of the error
 	return ok && s.Code() == codes.Unavailable && strings.Contains(s.Message(), "authentication handshake failed: tls: ") &&

@@ -99,16 +99,6 @@ func (st *store) keepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*keepA
 	return &keepAlive{sent: sent, term: res.RaftTerm, ttl: res.TTL}, nil
 }
 
-// reset ends the current stream.
-func (p *keepAliveSender) reset() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.cur != nil {
-		p.cur.end()
-		p.cur = nil
-	}
-}
-
 var errNotRenewed = errors.New("a proxy answered the keep-alive without renewing the lease")
 
 // stream returns the current stream. It opens a new one if the current one has ended, or is

@@ -23,7 +23,8 @@ import (
 type store struct {
 	client        *clientv3.Client
 	leaseClient   pb.LeaseClient // for calls that the client does not offer; nil for an in-process client
-	servers       []string       // endpoints of a client that the store owns; nil for a user's client
+	own           *connector     // nil for a user's client
+	survives      driver.Faults  // thanks to several members
 	prefix        string
 	minTTL        time.Duration // the servers' shortest lease
 	lockLeases    *leases
@@ -36,8 +37,8 @@ type store struct {
 	keepAlives keepAliveSender
 	watches    watches
 
-	connMu     sync.Mutex // held during a reconnect
-	reconnects uint64
+	connMu      sync.Mutex    // held during a reconnect
+	reconnected chan struct{} // see connGeneration
 
 	life   context.Context // ends with the store
 	end    context.CancelFunc
@@ -49,9 +50,9 @@ type store struct {
 // needs several.
 const maxBatch = 60
 
-// newStore returns a store that uses client. If servers is not nil the store owns the
+// newStore returns a store that uses client. If own is not nil the store owns the
 // client, and may close and reconnect it.
-func newStore(ctx context.Context, client *clientv3.Client, o Options, servers []string) (*store, error) {
+func newStore(ctx context.Context, client *clientv3.Client, o Options, own *connector) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: nil context", lock.ErrInvalid)
 	}
@@ -64,7 +65,7 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, servers [
 	if client.KV == nil || client.Lease == nil || client.Watcher == nil {
 		return nil, fmt.Errorf("%w: client has no connection", lock.ErrInvalid)
 	}
-	st := &store{client: client, minTTL: waitTTL, servers: servers, prefix: o.keyPrefix()}
+	st := &store{client: client, minTTL: waitTTL, own: own, reconnected: make(chan struct{}), prefix: o.keyPrefix()}
 	if conn := client.ActiveConnection(); conn != nil {
 		st.leaseClient = pb.NewLeaseClient(conn)
 	}
@@ -72,7 +73,7 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, servers [
 	st.watches.backoff = backoff.Exponential{Min: 500 * time.Millisecond, Max: 8 * time.Second}
 	st.life, st.end = context.WithCancel(context.Background())
 	start := st.start
-	if servers != nil && checkup.IsReadOnly(ctx) {
+	if own != nil && checkup.IsReadOnly(ctx) {
 		start = st.ping
 	}
 	if err := start(ctx); err != nil {
@@ -85,7 +86,7 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, servers [
 // start checks the servers, finds their minimum TTL, and prepares for renewals.
 func (st *store) start(ctx context.Context) error {
 	probes := make(chan error, 2)
-	st.bg.Go(func() { probes <- st.probeProxy(ctx) })
+	st.bg.Go(func() { probes <- st.probeMembers(ctx) })
 	st.bg.Go(func() { probes <- st.probeRights(ctx) })
 	// If the TTL is too short for the servers, they grant a longer lease, and say so.
 	first, err := st.waitLeases.Enter(ctx, waitTTL)
@@ -121,7 +122,7 @@ func (st *store) Traits() driver.Traits {
 		Guarantees: driver.Guarantees{
 			Backend: "etcd", Fencing: driver.FencingConsensus, Ends: driver.EndsClock,
 			MinTTL: st.minTTL, MaxTTL: maxTTL, FIFO: true, Shared: true, Slots: true,
-			Survives: driver.FaultRestart | driver.FaultServer | driver.FaultPartition | driver.FaultClock,
+			Survives: driver.FaultRestart | driver.FaultClock | st.survives,
 		},
 		Slack:   slack,
 		TTLStep: time.Second,
@@ -177,7 +178,8 @@ func (st *store) Close() error {
 	st.ending.Close()
 	st.end()
 	st.bg.Close()
-	if st.servers != nil {
+	if st.own != nil {
+		st.own.Close()
 		return st.client.Close()
 	}
 	return nil

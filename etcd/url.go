@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,28 +25,15 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	names := newDialer(config.Endpoints)
-	if len(names) > 0 {
-		config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(names.dial))
-	}
-	if len(names) == len(config.Endpoints) {
-		if err := names.resolveAny(ctx); err != nil {
-			return nil, fmt.Errorf("%s: %w", strings.Join(config.Endpoints, ","), classifyError(err))
-		}
-	}
-	auth := &logins{config: config}
-	auth.config.Username, auth.config.Password = "", ""
-	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithChainUnaryInterceptor(auth.intercept))
-	client, err := connect(ctx, config)
+	own, endpoints := newConnector(config), strings.Join(config.Endpoints, ",")
+	client, err := own.connect(ctx, config.Username, config.Password)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", strings.Join(config.Endpoints, ","), classifyError(err))
+		own.Close()
+		return nil, fmt.Errorf("%s: %w", endpoints, classifyError(err))
 	}
-	st, err := newStore(ctx, client, o, config.Endpoints)
+	st, err := newStore(ctx, client, o, own)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", strings.Join(config.Endpoints, ","), err)
-	}
-	for _, h := range names {
-		st.bg.Go(func() { st.followMoves(h) })
+		return nil, fmt.Errorf("%s: %w", endpoints, err)
 	}
 	return st, nil
 }

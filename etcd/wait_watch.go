@@ -92,16 +92,6 @@ func (ws *watches) fail(s *watchStream) {
 	ws.pause = ws.backoff.Next()
 }
 
-// reset ends the current stream.
-func (ws *watches) reset() {
-	ws.mu.Lock()
-	s := ws.cur
-	ws.mu.Unlock()
-	if s != nil {
-		ws.fail(s)
-	}
-}
-
 // timeout returns after what time a silent stream has failed. The time is longer if a new
 // stream needs a login, which would slow busy servers down further.
 func (ws *watches) timeout(st *store) time.Duration {
