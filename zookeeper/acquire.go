@@ -19,7 +19,7 @@ import (
 func (st *store) take(ctx context.Context, c *driver.Claim) {
 	p, err := st.enter(ctx, c)
 	if err == nil {
-		err = p.take(ctx, c)
+		err = p.classifyDenial(ctx, p.take(ctx, c))
 	}
 	if err != nil {
 		c.Answer = driver.Answer{State: driver.Unknown, Err: err}
@@ -122,38 +122,61 @@ func (p *claimState) take(ctx context.Context, c *driver.Claim) error {
 
 // enqueue creates the node, and reports whether it is alone in the queue.
 func (p *claimState) enqueue(ctx context.Context, c *driver.Claim) (alone bool, err error) {
-	st := p.s.st
 	p.data = strconv.FormatInt(c.TTL.Milliseconds(), 10) + " " + c.Owner
-	node := st.create(p.parent+"/"+nodeName(p.id, p.s.id, p.others), p.data, zk.FlagEphemeralSequential)
-	// Create the queue together with its first node: the servers remove an empty container
-	// only if it has had children.
-	queue := st.create(p.parent, "", zk.FlagContainer)
+	p.predecessors, p.turn = nil, turn{}
+	path, acl := p.parent+"/"+nodeName(p.id, p.s.id, p.others), p.s.nodeACL(ctx)
 	missing := false
 	for range 10 {
-		ops := []op{node, write(p.parent, "", anyVersion)}
 		if missing {
-			ops = []op{queue, node, write(p.parent, "", anyVersion)}
+			alone, err = true, p.createQueue(ctx, path, acl)
+		} else {
+			alone, err = p.joinQueue(ctx, path, acl)
 		}
-		res, err := p.s.multi(ctx, ops...)
 		switch {
+		case err == nil:
+			return alone, nil
 		case errors.Is(err, zk.ErrNoNode) && missing:
-			if err := p.s.makePath(ctx, st.o.Prefix); err != nil {
+			if err := p.s.makePath(ctx, p.s.st.o.Prefix, p.s.st.o.ownACL()); err != nil {
 				return false, err
 			}
-			continue
 		case errors.Is(err, zk.ErrNoNode), errors.Is(err, zk.ErrNodeExists):
 			missing = !missing
-			continue
-		case err != nil:
+		default:
 			p.inDoubt = !answered(err)
 			return false, classifyError(err, p.parent)
 		}
-		made, parent := res[len(res)-2], res[len(res)-1]
-		p.node, p.zxid, p.predecessors, p.turn = made.path, parent.changed, nil, turn{}
-		p.madeParent = p.madeParent || missing
-		return parent.children == 1, nil
 	}
 	return false, fmt.Errorf("%w: %s is repeatedly deleted by another client", driver.ErrUnavailable, p.parent)
+}
+
+// createQueue creates the queue together with its first node: the servers remove an empty
+// container only if it has had children. The write is there for its reply, which has the zxid.
+func (p *claimState) createQueue(ctx context.Context, path string, acl []zk.ACL) error {
+	res, err := p.s.multi(ctx, create(p.parent, "", zk.FlagContainer, acl),
+		create(path, p.data, zk.FlagEphemeralSequential, acl), write(p.parent, "", anyVersion))
+	if err == nil {
+		p.node, p.zxid, p.madeParent = res[1].path, res[2].changed, true
+	}
+	return err
+}
+
+// joinQueue creates the node in an existing queue, and reads the queue's stat in the same round
+// trip. The node is alone if its creation is the last change there, and left one child.
+func (p *claimState) joinQueue(ctx context.Context, path string, acl []zk.ACL) (alone bool, err error) {
+	data := []byte(p.data)
+	creation, err := request[string](func(c *zk.Conn) (string, error) {
+		return c.Create(path, data, zk.FlagEphemeralSequential, acl)
+	}).begin(ctx, p.s, nil)
+	if err != nil {
+		return false, err
+	}
+	queue, _ := p.s.stat(ctx, p.parent) // after an error the caller reads the queue
+	node, err := creation.await(ctx, p.s)
+	if err != nil {
+		return false, err
+	}
+	p.node, p.zxid = node, creation.created
+	return queue.children == 1 && queue.childrenChanged == p.zxid, nil
 }
 
 // grant completes the acquisition of a claim that is first or fits. The error is

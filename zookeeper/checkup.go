@@ -52,6 +52,11 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		case errors.Is(err, zk.ErrNoAuth):
 			r.unchecked(st.o.Prefix+": read permission denied", "taking a lock needs all permissions on the prefix", "run doctor with the user and password of the application")
 		}
+		if config, err := s.get(ctx, configPath); err != nil {
+			r.unchecked("the number of servers", "fewer than three do not survive the loss of one", "count the server.N lines in zoo.cfg")
+		} else if finding, single := st.singlePointOfFailure(config.data); single {
+			r = append(r, finding)
+		}
 		trip, err := checkup.Trip(func() error { return s.sync(ctx, st.o.Prefix) })
 		r = append(r, checkup.Slow(trip, lock.DefaultTTL)...)
 		return err
@@ -62,12 +67,12 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 // checkServers returns the servers that serve clients, and reports the others.
 func (st *store) checkServers(ctx context.Context, r *report) (serving []endpoint) {
 	const why = "after one more failure there may be no quorum, and then no lock can be taken or renewed"
-	for _, h := range st.servers.hosts {
-		if addrs, _ := h.Addrs(); len(addrs) == 0 {
-			r.found(false, h.Name()+" does not resolve", why, "correct the name or its DNS record")
+	for _, name := range st.servers {
+		if len(st.dialer.Addrs(name)) == 0 {
+			r.found(false, name+" does not resolve", why, "correct the name or its DNS record")
 		}
 	}
-	all := st.servers.endpoints()
+	all := st.endpoints()
 	errs := make([]error, len(all))
 	for i, e := range all {
 		switch srvr, err := st.fourLetterCommand(ctx, e, "srvr"); {

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
 // configPath lists the members of an ensemble. It is empty on a standalone server.
@@ -61,24 +64,48 @@ func (st *store) checkSameEnsemble(ctx context.Context, known, other endpoint) e
 	})
 }
 
-// checkStandalone refuses a standalone server beside other servers. It skips those that
-// are unreachable.
-func (st *store) checkStandalone(ctx context.Context, s *session) error {
+// checkEnsemble finds out which faults the servers survive, and refuses a standalone server
+// beside other servers. It skips those that are unreachable.
+func (st *store) checkEnsemble(ctx context.Context, s *session) error {
 	l, _ := s.currentConn()
-	for _, e := range st.servers.endpoints() {
-		if l == nil || e == l.server || e.isDualStackOf(l.server) {
+	config, err := s.get(ctx, configPath)
+	if errors.Is(err, errAuthRequired) { // the server has closed the session
+		return err
+	}
+	st.survives = driver.FaultRestart | driver.FaultClock
+	if _, single := st.singlePointOfFailure(config.data); err == nil && !single {
+		st.survives |= driver.FaultServer | driver.FaultPartition
+	}
+	if l == nil || err != nil || config.data != "" {
+		return nil //nolint:nilerr // only proof refuses a URL
+	}
+	for _, e := range st.endpoints() {
+		if e == l.server || e.isDualStackOf(l.server) {
 			continue
-		}
-		config, err := s.get(ctx, configPath)
-		if errors.Is(err, errAuthRequired) { // the server has closed the session
-			return err
-		}
-		if err != nil || config.data != "" {
-			break
 		}
 		if err := st.checkSameEnsemble(ctx, l.server, e); errors.Is(err, errSeparate) {
 			return fmt.Errorf("%w: %w, so each would grant the same lock: list only the servers of one ensemble", lock.ErrUnsupported, err)
 		}
 	}
-	return nil //nolint:nilerr // only proof refuses a URL
+	return nil
+}
+
+// singlePointOfFailure reports whether the loss of one server can end all locks. config is the
+// data of configPath, with a line "server.1=host:2888:3888:participant;…" for each server.
+func (st *store) singlePointOfFailure(config string) (checkup.Finding, bool) {
+	const why = "while that server is down no lock can be acquired or renewed"
+	switch voters, all := strings.Count(config, ":participant"), st.endpoints(); {
+	case voters <= 1:
+		return checkup.Finding{What: "there is only one server", Why: why, Mend: "run an ensemble of three servers"}, true
+	case voters == 2:
+		return checkup.Finding{What: "there are only two voting servers", Why: "while either is down no lock can be acquired or renewed", Mend: "add a third server"}, true
+	case len(all) == 1 && (hasMemberAt(config, all[0].name) || hasMemberAt(config, all[0].addr)): // else it may be a load balancer
+		return checkup.Finding{What: "only one server of the ensemble is listed", Why: why, Mend: "list all servers"}, true
+	}
+	return checkup.Finding{}, false
+}
+
+// hasMemberAt reports whether config has a server on the host of addr.
+func hasMemberAt(config, addr string) bool {
+	return strings.Contains(config, "="+addr[:strings.LastIndexByte(addr, ':')+1])
 }

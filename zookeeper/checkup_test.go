@@ -21,8 +21,9 @@ func TestCheckupOfAStockServer(t *testing.T) {
 		st, err := expect.Open(checkup.ReadOnly(t.Context()), "zookeeper://ops:secret@"+z.Addrs()[0])
 		must(t, err)
 		all, err := st.(checkup.Patient).Checkup(t.Context())
-		if err != nil || len(all) != unchecked || slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Unchecked }) {
-			t.Errorf("%+v, %v; want %d skipped checks", all, err, unchecked)
+		if err != nil || len(all) != unchecked+1 || all[unchecked].What != "there is only one server" ||
+			slices.ContainsFunc(all[:unchecked], func(f checkup.Finding) bool { return !f.Unchecked }) {
+			t.Errorf("%+v, %v; want %d skipped checks, and the lone server", all, err, unchecked)
 		}
 		must(t, st.Close())
 	}
@@ -56,6 +57,24 @@ func TestCheckupFindsTwoEnsembles_Long(t *testing.T) {
 		all, err := storeOn(t, addrs, options(a)).Checkup(t.Context())
 		if err != nil || slices.ContainsFunc(all, func(f checkup.Finding) bool { return f.Grave }) != separate {
 			t.Errorf("separate %v: %+v, %v", separate, all, err)
+		}
+	}
+}
+
+func TestGuarantees_NumberOfServers(t *testing.T) {
+	t.Parallel()
+	one := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	three := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Members: 3})
+	for _, c := range []struct {
+		servers []string
+		want    string
+	}{
+		{one.Addrs(), "restart, clock jump"},
+		{three.Addrs()[:1], "restart, clock jump"},
+		{three.Addrs(), "restart, server loss, partition, clock jump"},
+	} {
+		if got := lockerOn(t, c.servers, options(one)).Guarantees().Survives.String(); got != c.want {
+			t.Errorf("%v survive %s, want %s", c.servers, got, c.want)
 		}
 	}
 }

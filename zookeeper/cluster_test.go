@@ -154,7 +154,7 @@ func TestHandOffWakesOne(t *testing.T) {
 			t.Error("two hold the lock")
 		}
 		wg.Go(func() {
-			err := <-await(t.Context(), st, c)
+			err := <-takeInBackground(t.Context(), st, c)
 			if err == nil {
 				got <- true
 				err = c.Free(context.WithoutCancel(t.Context()))

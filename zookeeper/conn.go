@@ -14,6 +14,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
 )
 
@@ -78,13 +79,18 @@ func (c *client) replyTimeout(rounds int) time.Duration {
 // reconnectLoop keeps the session connected until it ends.
 func (c *client) reconnectLoop() {
 	defer c.finish(errClosed)
-	server := c.st.servers.first()
+	server, _ := c.st.preferred.Load().(endpoint)
 	var refusal error // the most telling error of this round
 	var next net.Conn // a connection that is already open
 	sure := true      // no server of this round is likely to answer the next one
 	delay := backoff.Exponential{Min: 2 * minReconnectDelay, Max: time.Second}
 	for failures := 0; ; {
-		servers := c.endpoints(next == nil)
+		if next == nil {
+			ctx, cancel := context.WithTimeout(c.ctx, lookupGrace)
+			_ = c.st.dialer.Await(ctx, c.st.servers, lookupGrace) // the last good addresses will do
+			cancel()
+		}
+		servers := c.st.endpoints()
 		if next == nil && !slices.Contains(servers, server) {
 			server = servers[0]
 		}
@@ -141,22 +147,11 @@ func (c *client) reconnectLoop() {
 	}
 }
 
-// endpoints returns the servers' addresses. With fresh it briefly waits for a new lookup.
-func (c *client) endpoints(fresh bool) []endpoint {
-	r := &c.st.servers
-	if fresh {
-		awaitLookups(c.ctx, r.refresh(c.st.life, lookupFreshness), lookupFreshness)
-	} else {
-		r.refresh(c.st.life, lookupInterval)
-	}
-	return r.endpoints()
-}
-
 // connect makes the session's next connection, over conn if that is not nil.
 func (c *client) connect(server endpoint, conn net.Conn, limit time.Duration) (*serverConn, error) {
 	if conn == nil {
 		var err error
-		if conn, err = c.dial(c.ctx, server, limit); err != nil {
+		if conn, err = c.st.dial(c.ctx, server, limit); err != nil {
 			return nil, err
 		}
 	}
@@ -270,7 +265,8 @@ func (c *client) currentConn() (*serverConn, <-chan struct{}) {
 // serve offers the connection to callers until it breaks, and returns the server to try
 // next. If an answer is late, and another server can be reached before it comes, serve
 // returns the connection to that server. So a long distance alone never breaks a
-// connection. It does the same when the server's name no longer resolves to its address.
+// connection. It does the same when the server's name no longer resolves to its address,
+// once another server accepts sessions.
 func (c *client) serve(l *serverConn, limit time.Duration) (net.Conn, endpoint) {
 	c.set(func() { c.conn, c.lastErr = l, nil })
 	defer func() {
@@ -282,11 +278,11 @@ func (c *client) serve(l *serverConn, limit time.Duration) (net.Conn, endpoint) 
 	for other := l.server; ; {
 		select {
 		case <-l.ctx.Done():
-			return nil, l.server.nextIn(c.st.servers.endpoints())
+			return nil, l.server.nextIn(c.st.endpoints())
 		case <-look.C:
 		}
 		limit = max(limit, c.replyTimeout(0))
-		servers, oldest := c.endpoints(false), l.oldest()
+		servers, oldest := c.st.endpoints(), l.oldest()
 		late := func(d time.Duration) bool {
 			return !oldest.IsZero() && l.oldest() == oldest && oldest.Add(d).Reached(driver.Now())
 		}
@@ -299,7 +295,10 @@ func (c *client) serve(l *serverConn, limit time.Duration) (net.Conn, endpoint) 
 		if other = other.nextIn(servers); other == l.server && !late(min(c.requested/3, requestTimeout)) {
 			continue
 		}
-		conn, err := c.dial(l.ctx, other, limit)
+		if !late(limit) && !c.st.acceptsSessions(l.ctx, other, limit) {
+			continue
+		}
+		conn, err := c.st.dial(l.ctx, other, limit)
 		switch {
 		case err != nil && late(requestTimeout):
 			return nil, other.nextIn(servers) // waiters must learn that their watches are dead
@@ -337,14 +336,16 @@ func (c *client) end(ctx context.Context) {
 }
 
 // dial connects to a server.
-func (c *client) dial(ctx context.Context, server endpoint, limit time.Duration) (net.Conn, error) {
+func (st *store) dial(ctx context.Context, server endpoint, limit time.Duration) (net.Conn, error) {
 	began := time.Now()
-	conn, err := (&net.Dialer{Timeout: limit}).DialContext(ctx, "tcp", server.addr)
+	dialing, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	conn, err := st.dialer.Dial(dialing, "tcp", server.addr)
 	if err != nil {
 		return nil, explainClose(err)
 	}
-	c.st.rtt.Observe(time.Since(began))
-	config := c.st.o.TLS
+	st.rtt.Observe(time.Since(began))
+	config := st.o.TLS
 	if config == nil {
 		return conn, nil
 	}
@@ -352,26 +353,20 @@ func (c *client) dial(ctx context.Context, server endpoint, limit time.Duration)
 		config = config.Clone()
 		config.ServerName, _, _ = net.SplitHostPort(server.name)
 	}
-	shaking, done := context.WithTimeout(ctx, c.st.tlsTimeout(max(limit, c.replyTimeout(0))))
+	shaking, done := context.WithTimeout(ctx, st.tlsTimeout(max(limit, 3*st.rtt.Peak())))
 	defer done()
 	secured := tls.Client(conn, config)
-	shaken := make(chan error, 1)
-	go func() { shaken <- secured.HandshakeContext(shaking) }() // a callback in config may hang
-	select {
-	case err = <-shaken:
-	case <-shaking.Done():
-		err = fmt.Errorf("TLS handshake: %w", shaking.Err())
+	// A callback in config may hang.
+	if err := await.Err(shaking, func() error { return secured.HandshakeContext(shaking) }); err != nil {
+		return nil, errors.Join(fmt.Errorf("TLS handshake: %w", err), conn.Close())
 	}
-	if err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	c.st.tlsRTT.Observe(time.Since(began))
+	st.tlsRTT.Observe(time.Since(began))
 	return secured, nil
 }
 
 // tlsTimeout returns the timeout of a TLS handshake, which takes longer than a request.
 func (st *store) tlsTimeout(limit time.Duration) time.Duration {
-	if len(st.servers.endpoints()) == 1 { // there is no other server to try
+	if len(st.endpoints()) == 1 { // there is no other server to try
 		return requestTimeout
 	}
 	return min(max(limit, 2*st.tlsRTT.Peak()), requestTimeout)

@@ -89,8 +89,18 @@ func (*guard) SetWriteDeadline(time.Time) error { return nil }
 func (a *decoder) validate(op int32) (body []byte, code int32) {
 	body = a.p
 	switch op {
-	case opCreate, opSync:
+	case opSync:
 		a.skipString()
+	case opCreate2:
+		a.skipString()
+		a.take(statSize)
+	case opGetACL:
+		for n := uint32(a.int()); n > 0 && !a.bad; n-- {
+			a.int() // the permissions, before the scheme and the ID
+			a.skipString()
+			a.skipString()
+		}
+		a.take(statSize)
 	case opExists:
 		a.take(statSize)
 	case opGetData:

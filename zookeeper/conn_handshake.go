@@ -81,7 +81,7 @@ func (c *client) handshake(conn net.Conn, server endpoint, limit time.Duration) 
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	c.st.servers.prefer(server)
+	c.st.preferred.Store(server)
 	return newServerConn(c, conn, server, since, g), nil
 }
 

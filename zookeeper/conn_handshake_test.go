@@ -53,7 +53,7 @@ func TestUnansweredPrefixCheckIsNoRefusal(t *testing.T) {
 	t.Parallel()
 	addr := liar(t, func() []byte { return proper }, func(xid, op int32) []byte {
 		const noAuth = -102
-		return map[int32][]byte{opCreate: frame(ints(xid, 0, 1, noAuth)), opExists: frame(nil)}[op]
+		return map[int32][]byte{opCreate2: frame(ints(xid, 0, 1, noAuth)), opExists: frame(nil)}[op]
 	})
 	if _, err := lock.Open(t.Context(), "zookeeper://"+addr+"?tick=200ms"); !errors.Is(err, lock.ErrUnavailable) {
 		t.Errorf("%v, want ErrUnavailable", err)

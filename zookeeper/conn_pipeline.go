@@ -50,6 +50,7 @@ type call struct {
 	libXID  int32         // its number there
 	watch   *watcher      // see send
 	failure error         // what the server answered; guarded by serverConn.mu
+	created int64         // the czxid of the node that a create made
 }
 
 func newServerConn(c *client, conn net.Conn, server endpoint, since driver.Instant, g sessionInfo) *serverConn {
@@ -144,6 +145,9 @@ func (l *serverConn) forward(xid, op int32, body packet) {
 	if n := c.watch; n != nil {
 		body = body[: len(body)-1 : len(body)-1].flag(true) // the last field of a read
 		l.watches[n.path] = append(l.watches[n.path], n)
+	}
+	if op == opCreate { // the library lacks this variant, whose reply has the stat
+		op = opCreate2
 	}
 	c.libXID = xid
 	l.enqueue(c, op, body)
@@ -242,6 +246,11 @@ func (l *serverConn) dispatch(a *decoder) ([]byte, error) {
 	if code == 0 {
 		if body, failure = a.validate(c.op); a.bad {
 			return nil, errProtocol
+		}
+		if c.op == opCreate2 {
+			reply := decoder{p: body}
+			reply.skipString()
+			c.created = reply.long()
 		}
 	}
 	l.calls = l.calls[1:]

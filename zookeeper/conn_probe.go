@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"time"
 )
 
 // probe is a short-lived connection to one particular server, for one request at a time.
@@ -14,7 +15,7 @@ type probe struct {
 
 // newProbe connects to a server. The connection is closed when ctx ends.
 func (st *store) newProbe(ctx context.Context, e endpoint) (*probe, error) {
-	conn, err := (&client{st: st}).dial(ctx, e, requestTimeout)
+	conn, err := st.dial(ctx, e, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -50,6 +51,13 @@ func (p *probe) call(op int32, body packet) (*decoder, error) {
 		return nil, errProtocol
 	}
 	return a, codeError(code)
+}
+
+// acceptsSessions reports whether a server can serve. It does not move a session there.
+func (st *store) acceptsSessions(ctx context.Context, e endpoint, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, min(2*limit, requestTimeout))
+	defer cancel()
+	return answered(st.probeSession(ctx, e, func(sessionInfo, string) error { return nil }))
 }
 
 // Parts of the reply to srvr from a server without a quorum.

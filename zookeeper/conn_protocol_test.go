@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -62,7 +63,11 @@ func liar(t *testing.T, greet func() []byte, answer func(xid, op int32) []byte) 
 					continue // a ping
 				}
 				if reply = answer(xid, op); reply == nil {
-					reply = frame(append(ints(xid, 0, 1, 0), packet{}.text("/interlock")...))
+					body := packet{}.text("/interlock")
+					if op == opGetACL {
+						body = packet{}.int(0)
+					}
+					reply = frame(slices.Concat(ints(xid, 0, 1, 0), body, make([]byte, statSize)))
 				}
 			}
 			if _, err := conn.Write(reply); err != nil {
@@ -165,8 +170,9 @@ func TestServerTalksNonsense(t *testing.T) {
 			name, answer := name, c.answer
 			if late {
 				name += ", later"
+				var creates atomic.Int32 // the first is that of the prefix
 				answer = func(xid, op int32) []byte {
-					if op != opMulti {
+					if op != opMulti && (op != opCreate2 || creates.Add(1) == 1) {
 						return nil
 					}
 					return c.answer(xid, op)
@@ -216,7 +222,7 @@ func TestAnswersOfAnything(t *testing.T) {
 				p[i] = byte(random.Uint32())
 			}
 		}
-		for _, op := range []int32{opChildren, opGetData, opMulti} {
+		for _, op := range []int32{opChildren, opGetData, opGetACL, opCreate2, opMulti} {
 			(&decoder{p: p}).validate(op)
 		}
 	}

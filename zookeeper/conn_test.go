@@ -24,7 +24,7 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	waiter := expect.InBackground(t, l, "n", lock.TTL(long))
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	way := ways[0]
-	if ways[1].Addr() == st.servers.first().addr {
+	if ways[1].Addr() == st.preferred.Load().(endpoint).addr {
 		way = ways[1]
 	}
 	before := way.Requests()

@@ -12,8 +12,9 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // answered reports whether the servers answered, with err or success. If not, the request
@@ -35,20 +36,15 @@ var permanentErrors = []struct {
 	{refusals[-6], "at %s"},
 }
 
-// classifyError wraps an error, with ErrUnavailable if it may be temporary.
+// classifyError gives an error its class, and advice if it is permanent.
 func classifyError(err error, path string) error {
-	if err == nil || errors.Is(err, driver.ErrUnavailable) || errors.Is(err, errAuthRequired) {
-		return err
-	}
+	permanent := false
 	for _, l := range permanentErrors {
-		if errors.Is(err, l.err) {
-			return fmt.Errorf(l.text+": %w", path, err)
+		if errors.Is(err, l.err) && !errors.Is(err, driver.ErrUnavailable) && !errors.Is(err, lock.ErrRefused) {
+			err, permanent = fmt.Errorf(l.text+": %w", path, err), true
 		}
 	}
-	if urltls.IsLasting(err) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+	return errclass.Classify(err, func(error) bool { return permanent })
 }
 
 var (
@@ -93,7 +89,7 @@ var refusals = map[int32]error{
 	-8: zk.ErrBadArguments, -101: zk.ErrNoNode, -102: zk.ErrNoAuth, -103: zk.ErrBadVersion, -108: zk.ErrNoChildrenForEphemerals,
 	-110: zk.ErrNodeExists, -111: zk.ErrNotEmpty, -114: zk.ErrInvalidACL, -115: zk.ErrAuthFailed,
 	-124: errAuthRequired,
-	-125: errors.New("quota exceeded"), -127: errors.New("request throttled"),
+	-125: errors.New("quota exceeded: raise it with setquota, or hold fewer locks"), -127: errors.New("request throttled"),
 }
 
 // refused is the error for such a code.
@@ -128,7 +124,7 @@ func (st *store) diagnose(ctx context.Context, err error) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	for _, e := range st.servers.endpoints() {
+	for _, e := range st.endpoints() {
 		switch srvr, _ := st.fourLetterCommand(ctx, e, "srvr"); {
 		case strings.Contains(srvr, srvrReadOnly):
 			return fmt.Errorf("%w: %v is read-only because it has no quorum: start or reconnect the other servers", driver.ErrUnavailable, e)

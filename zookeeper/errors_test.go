@@ -9,7 +9,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/storekit/resolver"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
@@ -24,11 +23,8 @@ func TestServerRequiresSASL(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrUnsupported that names SASL", authority, err)
 		}
 	}
-	st, err := newStore(checkup.ReadOnly(t.Context()), z.Addrs(), options(z), resolver.Lookup)
-	must(t, err)
-	defer st.Close()
-	if _, err := st.Checkup(t.Context()); !errors.Is(err, errAuthRequired) {
-		t.Errorf("Checkup: got %v, want %v", err, errAuthRequired)
+	if _, err := newStore(checkup.ReadOnly(t.Context()), z.Addrs(), options(z), nil); !errors.Is(err, errAuthRequired) {
+		t.Errorf("for doctor: got %v, want %v", err, errAuthRequired)
 	}
 }
 

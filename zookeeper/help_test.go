@@ -13,7 +13,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/storekit/resolver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
@@ -40,7 +39,7 @@ func options(z *testserver.ZooKeeper) Options { return Options{Tick: z.Tick} }
 
 func storeOn(t testing.TB, servers []string, o Options) *store {
 	t.Helper()
-	st, err := newStore(t.Context(), servers, o, resolver.Lookup)
+	st, err := newStore(t.Context(), servers, o, nil)
 	must(t, err)
 	t.Cleanup(func() { must(t, st.Close()) })
 	return st
@@ -55,7 +54,7 @@ func lockerOn(t testing.TB, servers []string, o Options) lock.Locker {
 // withStore is a Locker, and what it has inside.
 func withStore(t testing.TB, servers []string, o Options) (lock.Locker, *store) {
 	t.Helper()
-	st, err := newStore(t.Context(), servers, o, resolver.Lookup)
+	st, err := newStore(t.Context(), servers, o, nil)
 	must(t, err)
 	l, err := lock.New(st)
 	must(t, err)
@@ -112,8 +111,8 @@ func taken(t testing.TB, st *store, name string) *expect.Claim {
 // stateOf returns a claim's place.
 func stateOf(c *expect.Claim) *claimState { return c.Data.(*claimState) }
 
-// await takes the lock in the background, for as long as that takes.
-func await(ctx context.Context, st *store, c *expect.Claim) <-chan error {
+// takeInBackground takes the lock in the background, for as long as that takes.
+func takeInBackground(ctx context.Context, st *store, c *expect.Claim) <-chan error {
 	got := make(chan error, 1)
 	go func() {
 		err := c.Take(ctx)

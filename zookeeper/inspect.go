@@ -40,7 +40,7 @@ func (st *store) withSession(ctx context.Context, ask func(*session) error) erro
 func (st *store) Inspect(ctx context.Context, name string) (all []driver.Entry, err error) {
 	err = st.withSession(ctx, func(s *session) (err error) {
 		if err = s.sync(ctx, st.o.Prefix); err != nil {
-			return err
+			return classifyError(err, st.o.Prefix)
 		}
 		entries, err := s.queue(ctx, name)
 		all = nil

@@ -106,9 +106,9 @@ func TestWaitersNodeDeleted(t *testing.T) {
 	holder := taken(t, st, "n")
 	queue := st.queue("n")
 	one, two := waiting(st, "n"), waiting(st, "n")
-	first := await(t.Context(), st, one)
+	first := takeInBackground(t.Context(), st, one)
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
-	second := await(t.Context(), st, two)
+	second := takeInBackground(t.Context(), st, two)
 	within(t, waitLimit, "two wait", func() bool { return watches(t, z) == 2 })
 	for _, name := range childrenOf(t, admin, queue) {
 		if isOf(name, one.ID) {
@@ -185,7 +185,7 @@ func TestOrderIsThatOfCreation(t *testing.T) {
 			_, err = c.Create(older, []byte("2000 somebody"), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
 			must(t, err)
 			claim := waiting(st, number)
-			got := await(t.Context(), st, claim)
+			got := takeInBackground(t.Context(), st, claim)
 			within(t, waitLimit, "it waits for the older node", func() bool { return watches(t, z) == 1 })
 			younger := queue + "/" + seatOf("B") + "~0000000000"
 			_, err = c.Create(younger, []byte("2000 somebody"), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 
 	"github.com/go-zookeeper/zk"
 
@@ -49,7 +48,7 @@ func (p *pending[T]) await(ctx context.Context, s *session) (none T, _ error) {
 	if !answered(err) {
 		return none, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
-	s.recordReply(p.at, p.l, err == nil && (p.op == opMulti || p.op == opDelete))
+	s.recordReply(p.at, p.l, err == nil && (p.op == opMulti || p.op == opDelete || p.op == opCreate2))
 	return p.value, err
 }
 
@@ -115,7 +114,7 @@ func statOf(s *zk.Stat) stat {
 	if s == nil {
 		return stat{}
 	}
-	return stat{created: s.Czxid, changed: s.Mzxid, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner, children: s.NumChildren}
+	return stat{created: s.Czxid, changed: s.Mzxid, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner, children: s.NumChildren, childrenChanged: s.Pzxid}
 }
 
 // node is a node's content and stat.
@@ -190,8 +189,8 @@ func (s *session) sync(ctx context.Context, path string) error {
 // op is one operation of a transaction, as zk.Conn.Multi takes it.
 type op = any
 
-func (st *store) create(path, data string, flags int32) op {
-	return &zk.CreateRequest{Path: path, Data: []byte(data), Acl: st.o.ACL, Flags: flags}
+func create(path, data string, flags int32, acl []zk.ACL) op {
+	return &zk.CreateRequest{Path: path, Data: []byte(data), Acl: acl, Flags: flags}
 }
 
 const anyVersion = -1
@@ -233,28 +232,6 @@ func transaction(ops ...op) request[[]result] {
 	}
 }
 
-// makePath creates a node and its missing parents. Several clients may do so at once.
-func (s *session) makePath(ctx context.Context, path string) error {
-	create := request[string](func(c *zk.Conn) (string, error) { return c.Create(path, []byte{}, zk.FlagPersistent, s.st.o.ACL) })
-	_, err := create.do(ctx, s)
-	if errors.Is(err, zk.ErrNoNode) {
-		if err = s.makePath(ctx, path[:strings.LastIndexByte(path, '/')]); err != nil {
-			return err
-		}
-		_, err = create.do(ctx, s)
-	}
-	if err == nil || errors.Is(err, zk.ErrNodeExists) {
-		return nil
-	}
-	if errors.Is(err, zk.ErrNoAuth) {
-		// The node may exist, and only its parent be forbidden.
-		if _, serr := s.stat(ctx, path); serr == nil || !answered(serr) {
-			return serr
-		}
-	}
-	return classifyError(err, path)
-}
-
 // stat has the fields of a node's stat that matter here.
 type stat struct {
 	created  int64 // the transaction that created it: its czxid
@@ -263,6 +240,8 @@ type stat struct {
 	version  int32 // the number of writes
 	owner    int64 // its session, if it is ephemeral
 	children int32
+
+	childrenChanged int64 // the transaction that last created or deleted a child: its pzxid
 }
 
 // ephemeral reports whether the node ends with a session. A container has a special value

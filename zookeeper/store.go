@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,13 +13,17 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/rtt"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/storekit/resolver"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
 type store struct {
 	o              Options
-	servers        serverList
+	servers        []string     // host:port, as configured, in random order
+	preferred      atomic.Value // the last endpoint that accepted a session
+	dialer         *dialer.Dialer
+	survives       driver.Faults
+	acl            aclCache
 	minTTL, maxTTL time.Duration // bounds of a session's timeout
 	pool           *sessionPool  // the first of pools, and usually the only one
 	lastTTL        atomic.Int64  // of the latest session for locks
@@ -33,7 +38,8 @@ type store struct {
 	pendingSession *client // a session under way, whose caller gave up
 }
 
-func newStore(ctx context.Context, servers []string, o Options, lookup resolver.LookupFunc) (*store, error) {
+// newStore returns a store on servers. If lookup is nil, it uses the system's resolver.
+func newStore(ctx context.Context, servers []string, o Options, lookup dialer.LookupFunc) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: nil context", lock.ErrInvalid)
 	}
@@ -44,10 +50,16 @@ func newStore(ctx context.Context, servers []string, o Options, lookup resolver.
 		return nil, err
 	}
 	st := &store{o: o}
-	st.life, st.stop = context.WithCancel(context.Background())
 	for _, i := range rand.Perm(len(servers)) {
-		st.servers.hosts = append(st.servers.hosts, resolver.NewHost(servers[i], lookup))
+		if _, _, err := net.SplitHostPort(servers[i]); err == nil {
+			st.servers = append(st.servers, servers[i])
+		}
 	}
+	if st.servers == nil {
+		return nil, fmt.Errorf("%w: a server must be host:port", lock.ErrInvalid)
+	}
+	st.dialer = dialer.New(dialer.Config{Lookup: lookup})
+	st.life, st.stop = context.WithCancel(context.Background())
 	st.pool = st.addPool()
 	if err := st.discover(ctx); err != nil {
 		go st.Close() //nolint:errcheck // it returns none, but waits for the servers' last answers
@@ -60,16 +72,18 @@ func newStore(ctx context.Context, servers []string, o Options, lookup resolver.
 // cut each requested timeout to these. It has one session at a time, because a server
 // accepts only 60 connections from a host by default.
 func (st *store) discover(ctx context.Context) error {
-	if err := st.servers.start(ctx, st.life); err != nil {
-		return err
+	if err := st.dialer.Await(ctx, st.servers, time.Second); err != nil {
+		return classifyError(err, "")
 	}
 	longest, err := st.connect(ctx, maxTTL, probeTimeout)
 	if err != nil {
 		return st.diagnose(ctx, err)
 	}
 	st.maxTTL = longest.ttl
-	if err = st.checkStandalone(ctx, longest); err == nil && !checkup.IsReadOnly(ctx) {
-		err = longest.makePath(ctx, st.o.Prefix)
+	if err = st.checkEnsemble(ctx, longest); err == nil && !checkup.IsReadOnly(ctx) {
+		if err = longest.makePath(ctx, st.o.Prefix, st.o.ownACL()); err == nil {
+			longest.nodeACL(ctx) // saves the first lock a round trip
+		}
 	}
 	if err != nil {
 		st.end(longest)
@@ -98,7 +112,7 @@ func (st *store) Traits() driver.Traits {
 		Guarantees: driver.Guarantees{
 			Backend: "zookeeper", Fencing: driver.FencingConsensus, Ends: driver.EndsClock,
 			MinTTL: st.minTTL, MaxTTL: st.maxTTL, FIFO: true, Shared: true, Slots: true,
-			Survives: driver.FaultRestart | driver.FaultServer | driver.FaultPartition | driver.FaultClock,
+			Survives: st.survives,
 		},
 		Slack: slack,
 		Batch: 256,
@@ -156,6 +170,7 @@ func (st *store) Close() error {
 	defer time.AfterFunc(closeGrace, st.stop).Stop()
 	st.bg.Close()
 	st.stop()
+	st.dialer.Close()
 	return nil
 }
 

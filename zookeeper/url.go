@@ -9,7 +9,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/resolver"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -21,7 +20,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := newStore(ctx, u.Addrs("2181"), o, resolver.Lookup)
+	st, err := newStore(ctx, u.Addrs("2181"), o, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -39,6 +38,8 @@ func parseOptions(u *driver.URL) (Options, error) {
 		u.Mistake("the path and the parameter prefix differ: remove the path, and write the whole prefix as in prefix=team/app")
 	case acl == "creator" && u.User == "":
 		u.Mistake("acl=creator requires a user (example: %s://user:password@host)", u.Scheme)
+	case acl == "creator":
+		o.ACL = zk.AuthACL(zk.PermAll)
 	case acl == "open":
 		o.ACL = zk.WorldACL(zk.PermAll)
 	}

@@ -39,7 +39,7 @@
 //
 //	prefix=team/app   instead of the path
 //	tick=2s           the servers' tickTime, or longer
-//	acl=              open or creator: who may access the nodes; creator if there is a user
+//	acl=              open or creator: who may access the nodes; by default they take the prefix's ACL
 //	ca= cert= key=    PEM files, for zookeepers
 //
 // and those of every Locker: see [lock.Open]. The default prefix is /interlock; it is
@@ -71,7 +71,6 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
-	"github.com/interlock-go/lock/internal/storekit/resolver"
 )
 
 // Options are the settings of the store.
@@ -88,8 +87,9 @@ type Options struct {
 	// User and Password are for the digest scheme.
 	User, Password string
 
-	// ACL is the access list of the nodes. If it is nil, only User has access, or
-	// everybody if there is no User.
+	// ACL is the access list of the nodes. If it is nil, they take that of the prefix. A
+	// prefix that does not exist is then created for User alone, or for everybody if there
+	// is no User.
 	ACL []zk.ACL
 
 	// TLS, if not nil, is used for every connection.
@@ -129,12 +129,6 @@ func (o *Options) check() error {
 	case o.User == "" && o.Password != "", strings.Contains(o.User, ":"):
 		return fmt.Errorf("%w: digest authentication requires a user name, without colons", lock.ErrInvalid)
 	}
-	if o.ACL == nil {
-		o.ACL = zk.WorldACL(zk.PermAll)
-		if o.User != "" {
-			o.ACL = zk.AuthACL(zk.PermAll)
-		}
-	}
 	return nil
 }
 
@@ -153,7 +147,7 @@ func New(ctx context.Context, servers []string, o Options, opts ...lock.SetupOpt
 
 // NewBackend returns the store that [New] uses, for [lock.New].
 func NewBackend(ctx context.Context, servers []string, o Options) (driver.Store, error) {
-	st, err := newStore(ctx, servers, o, resolver.Lookup)
+	st, err := newStore(ctx, servers, o, nil)
 	if err != nil {
 		return nil, fmt.Errorf("zookeeper: %w", err)
 	}

@@ -1,0 +1,149 @@
+package zookeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// ZooKeeper does not pass a node's ACL on to its children. The store copies it, so that
+// all users of a prefix can wait for each other's locks, as during a password rotation.
+
+// aclMaxAge is how long new nodes may get the prefix's ACL from before a change.
+const aclMaxAge = 5 * time.Second
+
+// aclCache has the ACL for new nodes below the prefix.
+type aclCache struct {
+	mu      sync.Mutex
+	acl     []zk.ACL
+	expires driver.Instant
+}
+
+// ownACL returns the ACL of a prefix that the store creates.
+func (o *Options) ownACL() []zk.ACL {
+	if o.ACL != nil {
+		return o.ACL
+	}
+	return o.creatorACL()
+}
+
+func (o *Options) creatorACL() []zk.ACL {
+	if o.User == "" {
+		return zk.WorldACL(zk.PermAll)
+	}
+	return zk.AuthACL(zk.PermAll)
+}
+
+// grantsAll reports whether an entry of an ACL gives this client all permissions.
+func (o *Options) grantsAll(a zk.ACL) bool {
+	if a.Perms != zk.PermAll {
+		return false
+	}
+	if o.User == "" && (a.Scheme == "ip" || a.Scheme == "x509") { // only the servers can match these
+		return true
+	}
+	return a.Scheme == "world" || a == zk.DigestACL(zk.PermAll, o.User, o.Password)[0]
+}
+
+// childACL returns the ACL for a child of node, and whether this client has all
+// permissions on node. After an error, the ACL is the creator's.
+func (s *session) childACL(ctx context.Context, node string) (_ []zk.ACL, hasAll bool, _ error) {
+	acl, err := request[[]zk.ACL](func(c *zk.Conn) ([]zk.ACL, error) {
+		acl, _, err := c.GetACL(node)
+		return acl, err
+	}).do(ctx, s)
+	// Without the admin permission, the servers show x in place of each digest.
+	masked := func(a zk.ACL) bool { return a.Scheme == "digest" && strings.HasSuffix(a.ID, ":x") }
+	acl = slices.DeleteFunc(acl, masked)
+	if slices.ContainsFunc(acl, s.st.o.grantsAll) {
+		return acl, true, nil
+	}
+	return append(acl, s.st.o.creatorACL()...), false, err
+}
+
+// nodeACL returns the ACL for a new node below the prefix. If the cache is old, one caller
+// reads the prefix's ACL again, and the others do not wait for that.
+func (s *session) nodeACL(ctx context.Context) []zk.ACL {
+	if s.st.o.ACL != nil {
+		return s.st.o.ACL
+	}
+	cache := &s.st.acl
+	cache.mu.Lock()
+	acl, fresh := cache.acl, !cache.expires.Reached(driver.Now())
+	if !fresh {
+		cache.expires = driver.Now().Add(aclMaxAge)
+	}
+	cache.mu.Unlock()
+	if fresh && acl != nil {
+		return acl
+	}
+	current, _, err := s.childACL(ctx, s.st.o.Prefix)
+	if err != nil && acl != nil { // the request that needs the ACL meets the same error
+		return acl
+	}
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	cache.acl = current
+	return current
+}
+
+// classifyDenial makes a denial temporary if the client has all permissions on the prefix.
+// It was then denied a node with another ACL, which ends with its lock.
+func (p *claimState) classifyDenial(ctx context.Context, err error) error {
+	if !errors.Is(err, zk.ErrNoAuth) {
+		return err
+	}
+	prefix := p.s.st.o.Prefix
+	switch _, hasAll, readErr := p.s.childACL(ctx, prefix); {
+	case !answered(readErr):
+		return readErr
+	case hasAll:
+		return fmt.Errorf("%w: %s is in use with an ACL that excludes this user: wait, or apply the ACL of %s with setAcl -R: %w",
+			driver.ErrUnavailable, p.parent, prefix, zk.ErrNoAuth)
+	}
+	return err
+}
+
+// makePath creates a node with acl, and its missing parents with the ACL of the nearest one
+// that exists: other applications may need them too. Several clients may do so at once.
+func (s *session) makePath(ctx context.Context, node string, acl []zk.ACL) error {
+	create := request[string](func(c *zk.Conn) (string, error) { return c.Create(node, []byte{}, zk.FlagPersistent, acl) })
+	_, err := create.do(ctx, s)
+	if errors.Is(err, zk.ErrNoNode) {
+		if err = s.makeParent(ctx, node); err != nil {
+			return err
+		}
+		_, err = create.do(ctx, s)
+	}
+	if err == nil || errors.Is(err, zk.ErrNodeExists) {
+		return nil
+	}
+	if errors.Is(err, zk.ErrNoAuth) {
+		// The node may exist, and only its parent be forbidden.
+		if _, serr := s.stat(ctx, node); serr == nil || !answered(serr) {
+			return serr
+		}
+	}
+	return classifyError(err, node)
+}
+
+func (s *session) makeParent(ctx context.Context, node string) error {
+	parent := path.Dir(node)
+	for above := path.Dir(parent); ; above = path.Dir(above) {
+		switch acl, _, err := s.childACL(ctx, above); {
+		case !answered(err):
+			return err
+		case !errors.Is(err, zk.ErrNoNode) || above == "/":
+			return s.makePath(ctx, parent, acl)
+		}
+	}
+}
