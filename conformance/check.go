@@ -56,6 +56,11 @@ const (
 	needWaiters  = "Waiters"      // and its waiters
 	needBreak    = "Break"        // the holder learns of lock.Break before others can have the lock
 	needChildren = "Children"     // other processes reach the store, and can be stopped and killed
+
+	// The Subject asks for these, so Without cannot have them.
+	needMaintenance = "Maintenance" // Subject.Maintenance
+	needLong        = "Long"        // Subject.Long
+	needHostName    = "HostName"    // several loopback addresses
 )
 
 // Abilities returns the names that Subject.Without may have: Steal, Residue, Pause (with
@@ -74,7 +79,7 @@ func Checks() []Check { return slices.Clone(checks) }
 
 // The network checks begin first: they take longest, and others run meanwhile.
 var checks = withCases(slices.Concat(
-	lateChecks, outageChecks, networkChecks,
+	lateChecks, outageChecks, maintenanceChecks, networkChecks,
 	exclusionChecks, kindChecks, slotChecks, releaseChecks, trustChecks, ttlChecks, waitChecks, nameChecks, tokenChecks,
 	lifeChecks, inspectChecks, urlChecks, ctxChecks, processChecks, loadChecks, serverChecks,
 ))

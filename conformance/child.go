@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -15,6 +16,9 @@ import (
 // childEnv is the environment variable that makes a process a child of the suite. Its
 // value is the server's URL.
 const childEnv = "INTERLOCK_CONFORMANCE_CHILD"
+
+// nameserverEnv has the address of the nameserver that a child asks, if it is not the system's.
+const nameserverEnv = "INTERLOCK_CONFORMANCE_NAMESERVER"
 
 // replyMark begins each line of a child's output that is for the suite. The test's
 // program may print other lines.
@@ -48,6 +52,7 @@ type reply struct {
 var sentinels = map[string]error{
 	"held": lock.ErrHeld, "lost": lock.ErrLost, "released": lock.ErrReleased, "unavailable": lock.ErrUnavailable,
 	"no token": lock.ErrNoToken, "invalid": lock.ErrInvalid, "unsupported": lock.ErrUnsupported, "closed": lock.ErrClosed,
+	"refused": lock.ErrRefused, "deadline": context.DeadlineExceeded,
 }
 
 // remoteError is an error from a child.
@@ -73,11 +78,13 @@ type process struct {
 }
 
 // child starts a process, which is killed after the check.
-func (t *T) child() *process {
+func (t *T) child() *process { return t.childAt(t.runner.server.URL) }
+
+func (t *T) childAt(url string, env ...string) *process {
 	path, err := program()
 	t.must(err)
 	cmd := exec.Command(path, t.runner.options.Args...)
-	cmd.Env = append(os.Environ(), childEnv+"="+t.runner.server.URL)
+	cmd.Env = append(append(os.Environ(), env...), childEnv+"="+url)
 	c := &process{t: t, replies: make(chan reply, 16)}
 	c.Process, err = child.Start(cmd, c.hear)
 	t.must(err)

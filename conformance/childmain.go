@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/clock"
+	"github.com/interlock-go/lock/internal/testrig/nameserver"
 )
 
 // Child returns at once, unless this process is a child of the suite. Then it carries out
@@ -27,6 +29,9 @@ func Child(s Subject) {
 		s.Open = lock.Open
 	}
 	s.seam.fill()
+	if addr := os.Getenv(nameserverEnv); addr != "" { // only here, since the parent has other tests
+		net.DefaultResolver = nameserver.Resolver(addr)
+	}
 	out := json.NewEncoder(os.Stdout)
 	answer := func(r reply) {
 		_, _ = os.Stdout.WriteString(replyMark)
@@ -108,6 +113,8 @@ func (p *part) play(o order) reply {
 		return told(h.Err())
 	case "extend":
 		return told(h.Extend(ctx, o.TTL))
+	case "confirm":
+		return told(h.Confirm(ctx))
 	case "release":
 		return told(h.Release(ctx))
 	case "watch":

@@ -63,7 +63,14 @@ type Subject struct {
 	// Without names the abilities that this store or its test lacks: see [Abilities].
 	Without []string
 
-	// Long runs the loops at their full length, as INTERLOCK_LONG=1 does.
+	// Maintenance adds the checks of DNS outages, of host names that move or have a silent
+	// address, of a server that accepts no new connections, and of the errors in an outage.
+	// Their clients run in child processes, and get a host name in place of the proxy's address:
+	// they must resolve it with net.DefaultResolver, and a server with TLS needs a certificate
+	// for *.interlock.test.
+	Maintenance bool
+
+	// Long runs the loops at their full length, and adds the slow checks, as INTERLOCK_LONG=1 does.
 	Long bool
 
 	seam seam // lets the suite's own tests break rules of the engine

@@ -29,6 +29,21 @@ func broken(flaw string) conformance.Subject {
 	}
 }
 
+// maintained is a store whose client keeps its connections, and has the flaw.
+func maintained(flaw string) conformance.Subject {
+	s := broken(flaw)
+	s.Maintenance = true
+	s.Long = flaw == "stays with an address that the name has left"
+	s.Start = func(context.Context) (*conformance.Server, error) {
+		server, err := startStore(flaw)
+		if err == nil {
+			server.URL += "&pool=on"
+		}
+		return server, err
+	}
+	return s
+}
+
 // brokenMemory is a store in memory whose client has the flaw. It wakes waiters
 // at once.
 func brokenMemory(flaw string) conformance.Subject {
@@ -164,6 +179,13 @@ var mutants = []mutant{
 	{"promises a TTL of 1 ms", broken, map[string]string{"shortest-ttl": ""}},
 	{"says that only the process ends a lock", broken, map[string]string{"stopped-holder-keeps": "TryAcquire got the lock"}},
 	{"is a variable of the process", alonePerProcess, map[string]string{"processes-exclude": "two holders|lost|process removed"}},
+	// Connections.
+	{"forgets addresses when DNS fails", maintained, map[string]string{"dns-outage": "no new lock"}},
+	{"looks a name up once", maintained, map[string]string{"moved-name": "no new lock"}},
+	{"stays with an address that the name has left", maintained, map[string]string{"moved-name-leaves-running-server": "still uses"}},
+	{"always dials the first address", maintained, map[string]string{"silent-address": "no new lock"}},
+	{"closes connections after a second", maintained, map[string]string{"no-new-connections": "was lost"}},
+	{"takes the end of a connection for a refusal", maintained, map[string]string{"outage-is-not-refusal": "refused by the store"}},
 	// Engines.
 	{"releases once", seamed(handlesThat), map[string]string{"release-is-idempotent": "released already"}},
 	{"obeys an ended ctx in Release", seamed(handlesThat), map[string]string{"release-with-ended-ctx": "could not be acquired"}},

@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 )
 
@@ -17,10 +17,12 @@ func init() { driver.Register(openStore, "teststore") }
 // storeClient is the client of a store: it dials for each request, and polls.
 type storeClient struct {
 	addr, user, pass string
+	pool             *pool // if not nil, it keeps connections instead
 }
 
 func openStore(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	flaw := u.Str("flaw", "")
+	pooled := u.Str("pool", "") != ""
 	if len(u.Hosts) != 1 || u.Path != "" {
 		u.Mistake("want teststore://user:password@host:port")
 	}
@@ -30,8 +32,11 @@ func openStore(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	b := &storeClient{addr: u.Addrs("")[0]}
 	b.user = u.User
 	b.pass, _ = u.Password()
+	if pooled {
+		b.pool = newPool(flaw)
+	}
 	if _, err := b.ask(ctx, question{Op: "ping"}); err != nil {
-		return nil, err
+		return nil, errors.Join(err, b.Close())
 	}
 	return flawed(b, flaw), nil
 }
@@ -45,17 +50,19 @@ func (b *storeClient) ask(ctx context.Context, q question) (a answerLine, err er
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	defer func() {
-		if err != nil && a.Outcome != "denied" {
+		if b.pool.callsRefusal(err) {
+			err = fmt.Errorf("%w: %w", lock.ErrRefused, err)
+		} else if err != nil && a.Outcome != "denied" {
 			err = fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 		}
 	}()
 	q.User, q.Pass = b.user, b.pass
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", b.addr)
+	c, err := b.pool.get(ctx, b.addr)
 	if err != nil {
 		return a, errors.Join(errNotSent, err)
 	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
+	stop := context.AfterFunc(ctx, func() { c.Close() })
+	defer func() { b.pool.put(c, stop() && err == nil) }()
 	if err := json.NewEncoder(c).Encode(q); err != nil {
 		return a, err
 	}
@@ -81,7 +88,10 @@ func (b *storeClient) Traits() driver.Traits {
 	}, Slack: 2 * time.Millisecond}
 }
 
-func (b *storeClient) Close() error { return nil }
+func (b *storeClient) Close() error {
+	b.pool.close()
+	return nil
+}
 
 func (b *storeClient) Do(ctx context.Context, claims []*driver.Claim) {
 	c := claims[0]

@@ -18,6 +18,20 @@ import (
 // TestConformance runs the whole suite on the store that the mutants break.
 func TestConformance(t *testing.T) { conformance.Run(t, broken("")) }
 
+// TestConformance_Maintenance runs the checks that TestConformance leaves out, since its client
+// dials for each request. All pass without the mutants' flaws.
+func TestConformance_Maintenance(t *testing.T) {
+	only := []string{"dns-outage", "moved-name", "moved-name-leaves-running-server", "silent-address", "no-new-connections", "outage-is-not-refusal"}
+	res, err := conformance.Verify(t.Context(), maintained(""), conformance.Options{Only: only, Args: childArgs("TestChild")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := res.Err(); err != nil {
+		t.Error(err)
+	}
+	t.Log(res)
+}
+
 // TestChecksAreNamed: each check has a name of its own, and its rule is a sentence.
 func TestChecksAreNamed(t *testing.T) {
 	names := make(map[string]bool)

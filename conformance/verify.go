@@ -197,6 +197,18 @@ func (r *runner) without(ability string) string {
 		if r.silent {
 			return "the store is no driver.Inspector"
 		}
+	case needMaintenance:
+		if !r.subject.Maintenance {
+			return "Subject.Maintenance is not set"
+		}
+	case needLong:
+		if !r.subject.Long {
+			return "it is slow, and Subject.Long is not set"
+		}
+	case needHostName:
+		if runtime.GOOS != "linux" {
+			return "needs several loopback addresses, as Linux has"
+		}
 	case needPause, needRestart, needNetwork, needChildren, needPool, needLogin:
 		if r.subject.InProcess {
 			return "needs " + ability + ", and the store lives in this process"

@@ -58,6 +58,7 @@ func TestConformance_Extra(t *testing.T) {
 		},
 		ServerAddr:   func(url string) (string, error) { return server.FindStringSubmatch(url)[1], nil },
 		SmallestPool: func(url string) string { return url },
+		Maintenance:  true,
 		Without:      []string{"Login"}, // a URL has no password
 	})
 }
