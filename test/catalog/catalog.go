@@ -118,8 +118,11 @@ type Options struct {
 
 	// Replicable turns on what a later replica needs: the binary log of MariaDB.
 	Replicable bool
-	// Tuned makes Redis, etcd, ZooKeeper and Postgres small and quick, and short TTLs possible.
+	// Tuned makes the servers small and quick, and short TTLs possible.
 	Tuned bool
+	// NoLogin lets anybody do anything, for clients that need other rights than today's code:
+	// earlier releases, and other libraries. It does not apply to Kubernetes or PgBouncer.
+	NoLogin bool
 	// Settings are added to the Args or Settings of the servers' options in testserver.
 	Settings []string
 	// Pooler are further lines of PgBouncer's configuration.
@@ -134,6 +137,9 @@ func (o Options) url(scheme string, addrs ...string) string {
 	routes := make([]string, len(addrs))
 	for i, addr := range addrs {
 		routes[i] = o.Route(addr)
+	}
+	if o.NoLogin {
+		return scheme + "://" + strings.Join(routes, ",")
 	}
 	return loginURL(scheme, routes...)
 }

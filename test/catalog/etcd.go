@@ -38,6 +38,14 @@ func (e *Etcd) connect(t testing.TB, config clientv3.Config) *clientv3.Client {
 
 func deployEtcd(t testing.TB, o Options, members int) *Deployment {
 	e := &Etcd{testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, Stock: !o.Tuned, TLS: o.TLS, Members: members, Args: o.Settings})}
+	if !o.NoLogin {
+		e.addUsers(t, o)
+	}
+	url := o.url("etcd", e.Addrs()...)
+	return &Deployment{URL: url, FencedURL: url, Certs: e.Certs(), Servers: servers(e.Members), Admin: e}
+}
+
+func (e *Etcd) addUsers(t testing.TB, o Options) {
 	admin := e.connect(t, clientv3.Config{Endpoints: e.Addrs()})
 	defer admin.Close()
 	ctx := bounded(t)
@@ -53,6 +61,4 @@ func deployEtcd(t testing.TB, o Options, members int) *Deployment {
 		ok(admin.UserGrantRole(ctx, user, role))
 	}
 	ok(admin.AuthEnable(ctx))
-	url := o.url("etcd", e.Addrs()...)
-	return &Deployment{URL: url, FencedURL: url, Certs: e.Certs(), Servers: servers(e.Members), Admin: e}
 }

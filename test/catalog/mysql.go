@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/interlock-go/lock/internal/testrig/testserver"
@@ -75,21 +76,26 @@ func (m *MySQL) start(t testing.TB) *testserver.MariaDB {
 		args = []string{"--server-id=" + strconv.Itoa(m.started), "--log-bin=binlog", "--log-slave-updates", "--sync-binlog=1"}
 	}
 	return testserver.NeedMariaDBWith(t, testserver.MariaDBOptions{
-		Stock: true, TLS: m.options.TLS, MySQL: m.Oracle, Args: slices.Concat(args, m.options.Settings),
+		Stock: !m.options.Tuned || !m.options.NoLogin, // a tuned server has no users
+		TLS:   m.options.TLS, MySQL: m.Oracle, Args: slices.Concat(args, m.options.Settings),
 	})
 }
 
-// startMySQL starts a server on which User may log in. The Deployment lacks its URLs.
+// startMySQL starts a server on which User may log in.
 func startMySQL(t testing.TB, o Options, oracle bool) (*MySQL, *Deployment) {
 	m := &MySQL{Oracle: oracle, options: o}
 	m.Primary = m.start(t)
-	m.Exec(t, m.Primary, "CREATE USER "+User+" IDENTIFIED BY '"+Password+"'")
-	return m, &Deployment{Certs: m.Primary.Certs(), Servers: servers(m.Primary.Members), Admin: m}
+	url := o.url("mysql", m.Primary.Addrs()...)
+	if o.NoLogin {
+		url = strings.Replace(url, "://", "://root@", 1)
+	} else {
+		m.Exec(t, m.Primary, "CREATE USER "+User+" IDENTIFIED BY '"+Password+"'")
+	}
+	return m, &Deployment{URL: url, Certs: m.Primary.Certs(), Servers: servers(m.Primary.Members), Admin: m}
 }
 
 func deployMySQL(t testing.TB, o Options) *Deployment {
 	Printed(t, PagePath("mysql"), `Rights needed \| to log in`)
-	m, d := startMySQL(t, o, false)
-	d.URL = o.url("mysql", m.Primary.Addrs()...)
+	_, d := startMySQL(t, o, false)
 	return d
 }

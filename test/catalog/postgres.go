@@ -83,6 +83,9 @@ func deployPostgres(poolMode string) func(testing.TB, Options) *Deployment {
 			d.Servers = append(d.Servers, p.Pooler)
 		}
 		d.URL = loginURL("postgres", o.Route(d.Servers[len(d.Servers)-1].Addr())) + "/app"
+		if o.NoLogin {
+			d.URL = "postgres://postgres@" + o.Route(p.Primary.Addr()) + "/app?sslmode=disable"
+		}
 		d.FencedURL = d.URL
 		return d
 	}

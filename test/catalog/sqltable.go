@@ -49,8 +49,9 @@ func tableURL(url string) string { return strings.Replace(url, "://", "+table://
 func deployPostgresTable(poolMode string) func(testing.TB, Options) *Deployment {
 	return func(t testing.TB, o Options) *Deployment {
 		d := deployPostgres(poolMode)(t, o)
-		p := d.Admin.(*Postgres)
-		p.Exec(t, p.Primary, tableSetUp(t, loginURL("postgres+table", p.Primary.Addr())+"/app")...)
+		if p := d.Admin.(*Postgres); !o.NoLogin {
+			p.Exec(t, p.Primary, tableSetUp(t, loginURL("postgres+table", p.Primary.Addr())+"/app")...)
+		}
 		d.URL, d.FencedURL = tableURL(d.URL), tableURL(d.URL)
 		return d
 	}
@@ -59,9 +60,11 @@ func deployPostgresTable(poolMode string) func(testing.TB, Options) *Deployment 
 func deployMySQLTable(oracle bool) func(testing.TB, Options) *Deployment {
 	return func(t testing.TB, o Options) *Deployment {
 		m, d := startMySQL(t, o, oracle)
-		m.Exec(t, m.Primary, "CREATE TABLE orders (id INT)", "GRANT SELECT ON orders TO "+User)
-		m.Exec(t, m.Primary, tableSetUp(t, loginURL("mysql+table", m.Primary.Addrs()...)+"/test")...)
-		d.URL = tableURL(o.url("mysql", m.Primary.Addrs()...)) + "/test"
+		if !o.NoLogin {
+			m.Exec(t, m.Primary, "CREATE TABLE orders (id INT)", "GRANT SELECT ON orders TO "+User)
+			m.Exec(t, m.Primary, tableSetUp(t, loginURL("mysql+table", m.Primary.Addrs()...)+"/test")...)
+		}
+		d.URL = tableURL(d.URL) + "/test"
 		d.FencedURL = d.URL
 		return d
 	}

@@ -53,19 +53,25 @@ func deployZooKeeper(t testing.TB, o Options, members int) *Deployment {
 	create := Printed(t, PagePath("zookeeper"), `(?m)^create /(\S+) "" digest:.*:([cdrwa]+)$`)[0]
 	z := &ZooKeeper{Root: "/" + cmp.Or(o.Prefix, create[1]), ZooKeeper: testserver.NeedZooKeeper(t,
 		testserver.ZooKeeperOptions{Own: true, Stock: !o.Tuned, TLS: o.TLS, Members: members, Settings: o.Settings})}
+	if !o.NoLogin {
+		z.addUsers(t, create[2])
+	}
+	url := o.url("zookeeper", z.Addrs()...)
+	if o.Tuned {
+		url = WithQuery(url, "tick="+z.Tick.String())
+	}
+	return &Deployment{URL: url, FencedURL: url, Certs: z.Certs(), Servers: servers(z.Members), Admin: z}
+}
+
+func (z *ZooKeeper) addUsers(t testing.TB, rights string) {
 	admin := z.Client(t)
 	defer admin.Close()
 	var permissions int32
-	for _, letter := range create[2] {
+	for _, letter := range rights {
 		permissions |= map[rune]int32{'c': zk.PermCreate, 'd': zk.PermDelete, 'r': zk.PermRead, 'w': zk.PermWrite, 'a': zk.PermAdmin}[letter]
 	}
 	_, err := admin.Create(z.Root, nil, 0, zk.DigestACL(permissions, User, Password))
 	must(t, err)
 	_, err = admin.SetACL("/", zk.DigestACL(zk.PermAll, "admin", Password), -1)
 	must(t, err)
-	url := o.url("zookeeper", z.Addrs()...)
-	if o.Tuned {
-		url = WithQuery(url, "tick="+z.Tick.String())
-	}
-	return &Deployment{URL: url, FencedURL: url, Certs: z.Certs(), Servers: servers(z.Members), Admin: z}
 }
