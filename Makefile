@@ -1,7 +1,7 @@
 # What a developer types. The work itself is in scripts/, which CI calls too.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test long extra acceptance compat quick lint bench soak containers release
+.PHONY: help demo test long extra acceptance operations compat quick lint bench soak containers release
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -20,6 +20,9 @@ extra: ## the tests on kube-apiserver and MySQL, which it installs with micromam
 
 acceptance: ## ordinary use: the built command and the public API, with defaults, on stock servers
 	scripts/acceptance
+
+operations: ## maintenance of every kind on every set-up; RELEASE=48d3c97 for that commit
+	scripts/operations
 
 compat: ## today's code beside each release: API, examples, mixed versions and installation
 	scripts/compat

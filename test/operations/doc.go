@@ -1,0 +1,58 @@
+// Package operations runs every kind of maintenance on every set-up of package catalog, at
+// default TTLs, and checks what an application sees. docs/production.md has the resulting table.
+//
+//	make operations
+//	scripts/operations -run Matrix/redis-sentinel/restart -v   # cells are SETUP/OPERATION[-VARIANT]
+//	scripts/operations -run Matrix//dns-outage                 # one operation on every set-up
+//	go test ./test/operations -run Declarations                # names forgotten cells; needs no server
+//
+// # A cell
+//
+// Each cell is a process of its own, with servers of its own. An application runs in it:
+//
+//   - A holder has an exclusive lock, a fenced one, a shared one and both slots of a semaphore,
+//     as far as the store has them. After a loss it acquires the lock again.
+//   - A rival tries those names every second, and takes turns with the holder on another.
+//   - The holder leads an election, and a standby waits in leader.Run.
+//   - One Locker is idle.
+//
+// Then the action does its work on the servers. When it has returned, the store must serve again,
+// and the cell asserts:
+//
+//   - No lock had too many holders, tokens grew, and no held lock was lost.
+//   - No call returned ErrRefused. The standby lives, and takes over.
+//   - The running Lockers, the idle one and a one-shot "interlock run" get new locks.
+//   - After Close no goroutine, connection or entry at the store is left.
+//   - Nothing printed the password.
+//
+// # Declarations
+//
+// Each family of stores has a file, whose init function declares its actions, its exceptions, and
+// the operations that its set-ups cannot have:
+//
+//	func init() {
+//		define(Action{
+//			Operation: Switchover, Variant: "read-only", On: named("postgres", "postgres-table*"),
+//			Takes: 20 * time.Second,
+//			Do: func(c *Cell) {
+//				promoteStandby(c, c.Store.Admin)
+//				c.AwaitRenewals()
+//				c.CheckNewLocks()
+//			},
+//		})
+//		except(Exception{
+//			On: named("postgres"), In: []Operation{Restart, Switchover},
+//			Outcome: LocksLost, Because: "An advisory lock ends with its connection.",
+//		})
+//		lacks(onPage("postgres"), "Postgres has no shards.", Resharding)
+//	}
+//
+// generic_test.go has actions for Restart, SilentMember, DNSOutage, NameMoves and NoConnections on
+// all set-ups with servers. Of two declarations for one cell, the one that selects fewer set-ups
+// counts, so a family can replace an action or declare it lacking. Another Variant adds a cell.
+//
+// An exception is an assertion too: its cell fails if the outcome does not occur. Declare one only
+// if the nature of the store forbids the usual outcome.
+//
+// Actions use only API that the last release has, so that RELEASE=commit can run them on it.
+package operations

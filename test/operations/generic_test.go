@@ -1,0 +1,107 @@
+//go:build linux
+
+package operations
+
+import (
+	"net"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
+)
+
+const (
+	// longOutage outlasts a connection lifetime of a minute, and then the TTL.
+	longOutage = 95 * time.Second
+	// shortOutage is less than half the TTL, which every held lock survives.
+	shortOutage = 12 * time.Second
+	// followTimeout is the time within which a host name that moved is followed.
+	followTimeout = 15 * time.Second
+)
+
+func init() {
+	local := named("file", "sqlite-table")
+	networked := Selector(everywhere).but(local)
+	lacks(local, "The store has no server.", Restart, SilentMember, DNSOutage, NameMoves, NoConnections)
+	define(
+		Action{Operation: Restart, On: networked, Takes: 40 * time.Second, Do: restartEach},
+		Action{Operation: SilentMember, On: networked, Takes: time.Minute, Do: pauseEach},
+		Action{Operation: DNSOutage, On: networked, Takes: longOutage + 15*time.Second, Routed: true, Do: failDNS},
+		Action{Operation: NameMoves, On: networked, Takes: 40 * time.Second, Routed: true, Do: moveNames},
+		Action{Operation: NoConnections, On: networked, Takes: longOutage, Routed: true, Do: refuseConnections},
+	)
+}
+
+func restartEach(c *Cell) {
+	for _, server := range c.Store.Servers {
+		c.Note("%s restarts", server.Addr())
+		c.Must(server.Restart())
+		c.AwaitRenewals()
+	}
+}
+
+// pauseEach expects three or more servers to stand in for each other.
+func pauseEach(c *Cell) {
+	for _, server := range c.Store.Servers {
+		c.Note("%s is paused", server.Addr())
+		c.Must(server.Pause())
+		if len(c.Store.Servers) < 3 {
+			time.Sleep(shortOutage)
+		} else {
+			c.AwaitRenewals()
+			c.CheckNewLocks()
+		}
+		c.Must(server.Resume())
+		c.AwaitRenewals()
+	}
+}
+
+func failDNS(c *Cell) {
+	c.eachRoute(func(r *route) { dns.Fail(r.host) })
+	time.Sleep(longOutage)
+	c.CheckKept()
+	c.Note("all connections are reset")
+	c.eachRoute(func(r *route) { r.proxy.Cut(); r.direct.Cut() })
+	c.AwaitRenewals()
+	c.CheckOpenLockers()
+	c.eachRoute(func(r *route) {
+		ip, _, err := net.SplitHostPort(r.proxy.Addr())
+		c.Must(err)
+		dns.Set(r.host, ip)
+	})
+}
+
+func moveNames(c *Cell) {
+	var old, current []*faultproxy.Proxy
+	c.eachRoute(func(r *route) {
+		old = append(old, c.Move(r.server, r.server))
+		current = append(current, r.proxy)
+	})
+	time.Sleep(followTimeout)
+	if countRequests(current) == 0 {
+		c.problem("no Locker used the new address within %v", followTimeout)
+	}
+	before := countRequests(old)
+	time.Sleep(lock.DefaultTTL/3 + time.Second) // every held lock is renewed
+	if countRequests(old) > before {
+		c.observe(observation{outcome: OldAddress, detail: "it got requests more than " + followTimeout.String() + " after the move"})
+	}
+	c.Note("the old addresses stop answering")
+	for _, proxy := range old {
+		proxy.SetMode(faultproxy.Blackhole)
+	}
+	c.AwaitRenewals()
+}
+
+func countRequests(proxies []*faultproxy.Proxy) (n int64) {
+	for _, proxy := range proxies {
+		n += proxy.Requests()
+	}
+	return n
+}
+
+func refuseConnections(c *Cell) {
+	c.eachRoute(func(r *route) { r.proxy.SetMode(faultproxy.Refuse); r.direct.SetMode(faultproxy.Refuse) })
+	time.Sleep(longOutage)
+	c.eachRoute(func(r *route) { r.proxy.SetMode(faultproxy.Pass); r.direct.SetMode(faultproxy.Pass) })
+}

@@ -1,0 +1,191 @@
+//go:build linux
+
+package operations
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/test/catalog"
+)
+
+var cellsAtOnce = flag.Int("cells", 60, "how many cells run at a time")
+
+const (
+	cellEnv      = "OPERATIONS_CELL"    // names the cell that this process is to run
+	deployedLine = "the servers are up" // lets the next cell start
+	problemMark  = "PROBLEM:"
+	cellTimeout  = 10 * time.Minute
+)
+
+func TestMatrix(t *testing.T) {
+	m, _ := declared.plan(catalog.All()) // TestDeclarations reports the error
+	if runOwnCell(t, m.cells) {
+		return
+	}
+	buildCommand(t)
+	var mu sync.Mutex
+	results := make(map[string]result)
+	runCells(t, m.cells, func(t *testing.T, s spec, r result) {
+		mu.Lock()
+		results[s.name()] = r
+		mu.Unlock()
+		switch {
+		case len(r.problems) > 0:
+			t.Errorf("%s\n\n%s", strings.Join(r.problems, "\n"), r.output)
+		case r.skipped:
+			t.Skip(r.output)
+		default:
+			t.Log(r.output)
+		}
+	})
+	fmt.Print(summary(m, results))
+}
+
+// runOwnCell runs a cell if this process was started for one, and reports whether it was.
+func runOwnCell(t *testing.T, cells []spec) bool {
+	i := slices.IndexFunc(cells, func(s spec) bool { return s.name() == os.Getenv(cellEnv) })
+	if i >= 0 {
+		runCell(t, cells[i])
+	}
+	return os.Getenv(cellEnv) != ""
+}
+
+// runCells runs each cell that -run selects as a subtest, the longest first. Starting servers takes
+// processor time, so only a few cells do that at once.
+func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result)) {
+	cells = slices.Clone(cells)
+	slices.SortStableFunc(cells, func(a, b spec) int { return cmp.Compare(b.action.Takes, a.action.Takes) })
+	running, starting := make(chan struct{}, *cellsAtOnce), make(chan struct{}, runtime.NumCPU()+1)
+	var all sync.WaitGroup
+	for _, s := range cells {
+		running <- struct{}{}
+		starting <- struct{}{}
+		all.Go(func() {
+			started := sync.OnceFunc(func() { <-starting })
+			defer func() { started(); <-running }()
+			t.Run(s.name(), func(sub *testing.T) { report(sub, s, runProcess(t.Name(), s, started)) })
+		})
+	}
+	all.Wait()
+}
+
+// result is what came of a cell.
+type result struct {
+	output   string
+	problems []string // none if it passed
+	skipped  bool
+}
+
+var (
+	problemLine = regexp.MustCompile(`(?m)(?:` + problemMark + ` |^panic: |^fatal error: )(.*)`)
+	logLine     = regexp.MustCompile(`\.go:\d+: (.*)`)
+)
+
+// runProcess runs a cell in a process of its own, so that its goroutines, connections, output and
+// panics are its own. It calls started when the servers are up.
+func runProcess(test string, s spec, started func()) (r result) {
+	// No process may find the machine's own cluster.
+	cmd := child.Self(cellEnv+"="+s.name(), "KUBECONFIG="+os.DevNull, "KUBERNETES_SERVICE_HOST=", "KUBERNETES_MASTER=")
+	cmd.Args = append(cmd.Args, "-test.v", "-test.run=^"+test+"$", "-test.timeout="+cellTimeout.String())
+	watcher := &outputWatcher{started: started}
+	cmd.Stdout, cmd.Stderr = watcher, watcher
+	process, err := child.Start(cmd, nil)
+	if err == nil {
+		err = process.Wait()
+	}
+	r.output = watcher.output.String()
+	r.skipped = strings.Contains(r.output, "--- SKIP: "+test)
+	for _, match := range problemLine.FindAllStringSubmatch(r.output, -1) {
+		if !slices.Contains(r.problems, match[1]) {
+			r.problems = append(r.problems, match[1])
+		}
+	}
+	if err != nil && len(r.problems) == 0 {
+		r.problems = []string{err.Error()}
+		if logged := logLine.FindAllStringSubmatch(r.output, -1); logged != nil {
+			r.problems[0] += ", after: " + logged[len(logged)-1][1]
+		}
+	}
+	if strings.Contains(r.output, catalog.Password) {
+		r.problems = append(r.problems, "the password is shown in the output")
+	}
+	return r
+}
+
+// outputWatcher keeps a cell's output, and calls started when it has deployedLine.
+type outputWatcher struct {
+	output  strings.Builder
+	started func()
+}
+
+func (w *outputWatcher) Write(p []byte) (int, error) {
+	from := max(0, w.output.Len()-len(deployedLine))
+	w.output.Write(p)
+	if strings.Contains(w.output.String()[from:], deployedLine) {
+		w.started()
+	}
+	return len(p), nil
+}
+
+// summary returns a grid of the results, and a line for each failed cell.
+func summary(m matrix, results map[string]result) string {
+	var grid, failures strings.Builder
+	marks, rows := make(map[position]string), make(map[string]bool)
+	counts := make(map[string]int)
+	for _, s := range m.cells {
+		r, ran := results[s.name()]
+		if !ran {
+			continue
+		}
+		mark := "."
+		switch {
+		case len(r.problems) > 0:
+			mark = "F"
+			fmt.Fprintf(&failures, "FAIL %s: %.300s\n", s.name(), strings.Join(r.problems, "; "))
+		case r.skipped:
+			mark = "s"
+		case len(s.exceptions) > 0:
+			mark = "e"
+		}
+		marks[position{s.setup.Name, s.action.Operation}] += mark
+		rows[s.setup.Name] = true
+		counts[mark]++
+	}
+	const nameWidth, width = 28, 5
+	for i, operation := range operations {
+		fmt.Fprintf(&grid, "%*s%s%s\n", nameWidth, "", strings.Repeat(fmt.Sprintf("%-*s", width, "|"), i), operation.name)
+	}
+	for _, setup := range m.setups {
+		if !rows[setup.Name] {
+			continue
+		}
+		line := fmt.Sprintf("%-*s", nameWidth, setup.Name)
+		for _, operation := range operations {
+			at := position{setup.Name, operation.name}
+			if m.absent[at] != "" {
+				marks[at] = "-"
+			}
+			line += fmt.Sprintf("%-*s", width, marks[at])
+		}
+		fmt.Fprintln(&grid, strings.TrimRight(line, " "))
+	}
+	return fmt.Sprintf("\n%s\n%d passed (.), %d passed with a declared exception (e), %d failed (F), %d skipped (s); - does not apply\n%s",
+		&grid, counts["."], counts["e"], counts["F"], counts["s"], &failures)
+}
+
+func TestDeclarations(t *testing.T) {
+	if _, err := declared.plan(catalog.All()); err != nil {
+		t.Error(err)
+	}
+}
