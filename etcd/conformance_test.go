@@ -24,8 +24,9 @@ func TestConformanceOfCluster_Long(t *testing.T) {
 
 func runConformance(t *testing.T, o testserver.EtcdOptions) {
 	conformance.Run(t, conformance.Subject{
-		Start:    func(context.Context) (*conformance.Server, error) { return startForConformance(t, o), nil },
-		WithAddr: func(_, addr string) (string, error) { return "etcd://" + addr, nil },
+		Maintenance: true,
+		Start:       func(context.Context) (*conformance.Server, error) { return startForConformance(t, o), nil },
+		WithAddr:    func(_, addr string) (string, error) { return "etcd://" + addr, nil },
 		ServerAddr: func(url string) (string, error) {
 			return strings.Split(strings.TrimPrefix(url, "etcd://"), ",")[0], nil
 		},

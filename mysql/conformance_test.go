@@ -14,6 +14,7 @@ import (
 
 func TestConformance(t *testing.T) {
 	conformance.Run(t, conformance.Subject{
+		Maintenance: true,
 		Start: func(context.Context) (*conformance.Server, error) {
 			s := testserver.NeedMariaDB(t)
 			admin, err := sql.Open("mysql", s.DSN())

@@ -24,6 +24,7 @@ func conform(t *testing.T, pooled bool) {
 		without = append(without, "Login", "Pause", "Restart")
 	}
 	conformance.Run(t, conformance.Subject{
+		Maintenance: true,
 		Start: func(context.Context) (*conformance.Server, error) {
 			s := own(t)
 			admin := poolOf(t, s.URL())

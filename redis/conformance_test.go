@@ -35,6 +35,7 @@ func runConformance(t *testing.T, s conformance.Subject, params string, serverAr
 		}
 		return url + "?pool_size=1"
 	}
+	s.Maintenance = s.Open == nil // a user's client makes its own connections
 	conformance.Run(t, s)
 }
 

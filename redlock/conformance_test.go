@@ -24,6 +24,7 @@ func TestConformanceOneServer_Long(t *testing.T) {
 
 func conforms(t *testing.T, servers int, fencing string, without ...string) {
 	conformance.Run(t, conformance.Subject{
+		Maintenance: true,
 		Start: func(context.Context) (*conformance.Server, error) {
 			return startForConformance(t, servers, fencing), nil
 		},

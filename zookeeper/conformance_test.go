@@ -20,7 +20,8 @@ func TestConformanceOfAnEnsemble_Long(t *testing.T) {
 
 func runConformance(t *testing.T, o testserver.ZooKeeperOptions) {
 	conformance.Run(t, conformance.Subject{
-		Start: func(context.Context) (*conformance.Server, error) { return startForConformance(t, o), nil },
+		Maintenance: true,
+		Start:       func(context.Context) (*conformance.Server, error) { return startForConformance(t, o), nil },
 		WithAddr: func(_, addr string) (string, error) {
 			return "zookeeper://" + addr + "?tick=200ms", nil
 		},
