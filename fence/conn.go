@@ -5,7 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"strconv"
+	"fmt"
 	"time"
 
 	"github.com/interlock-go/lock/fence/internal/fencing"
@@ -53,18 +53,26 @@ func (d SQL) configure(ctx context.Context, conn sqlConn) (reset string, err err
 	case &fencing.SQLite: // the start of a transaction may wait too
 		return "", fencing.SetBusyTimeout(ctx, conn)
 	case &fencing.MySQL:
-		const set = "SET SESSION wait_timeout = "
-		limit := d.table.IdleSeconds(ctx)
-		if limit == 0 {
-			return "", nil
+		if limit := d.table.IdleSeconds(ctx); limit > 0 {
+			return limitMySQL(ctx, conn, limit)
 		}
-		var current int64
-		if err := conn.Scan(ctx, &current, "SELECT @@SESSION.wait_timeout"); err != nil || current <= limit {
-			return "", err
-		}
-		return set + strconv.FormatInt(current, 10), conn.Exec(ctx, set+strconv.FormatInt(limit, 10))
 	}
 	return "", nil
+}
+
+// limitMySQL limits how long the server waits for the client: between statements, and within
+// one while it reads or writes. It returns the statement that undoes that.
+func limitMySQL(ctx context.Context, conn sqlConn, seconds int64) (reset string, err error) {
+	const set = "SET SESSION wait_timeout = %d, net_read_timeout = %d, net_write_timeout = %d"
+	var text string
+	if err := conn.Scan(ctx, &text, "SELECT CONCAT_WS(' ', @@SESSION.wait_timeout, @@SESSION.net_read_timeout, @@SESSION.net_write_timeout)"); err != nil {
+		return "", err
+	}
+	var idle, read, write int64
+	if _, err := fmt.Sscan(text, &idle, &read, &write); err != nil || max(idle, read, write) <= seconds {
+		return "", err
+	}
+	return fmt.Sprintf(set, idle, read, write), conn.Exec(ctx, fmt.Sprintf(set, min(idle, seconds), min(read, seconds), min(write, seconds)))
 }
 
 // release returns conn to its pool after the statement reset, or discards it if that fails.

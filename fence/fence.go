@@ -110,7 +110,10 @@ func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 // lengthens the database's own. With 0 or less none is set.
 //
 // The default is the TTL of the lock that ctx comes from, or [lock.DefaultTTL]. On MySQL only
-// Write and Raise set the limit. SQLite has none.
+// Write and Raise set the limit, which there also applies within a statement. SQLite has none.
+//
+// Postgres cannot limit a pause within a statement, such as COPY. Unless the limit is 0, a
+// writer with a greater token ends such a transaction instead: see docs/fencing.md.
 func (d SQL) IdleTimeout(limit time.Duration) SQL { return SQL{d.table.WithIdleTimeout(limit)} }
 
 // Schema returns the statement that creates the table if it does not exist.

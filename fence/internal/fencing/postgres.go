@@ -9,8 +9,9 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-// postgresPrepare changes two settings and finds the tables, in one round trip. The settings
-// end with the transaction, so they work through a pooler. $1 is the idle timeout in seconds.
+// postgresPrepare changes two settings, counts the resources that may get advisory locks, and finds
+// the tables, in one round trip. The settings end with the transaction, so they work through a
+// pooler. $1 is the idle timeout in seconds.
 //
 // $2 is a table name. Without a schema, each role may resolve it to a different table, so
 // all tables of that name count, in an order that cannot deadlock. The exception is one owner
@@ -32,6 +33,8 @@ SELECT json_build_object(
 	'idle', CASE WHEN $1::int > 0 AND current_setting('idle_in_transaction_session_timeout')::interval
 			NOT BETWEEN interval '1 ms' AND $1::int * interval '1 s'
 		THEN set_config('idle_in_transaction_session_timeout', $1::int || 's', true) END,
+	'count', CASE WHEN $1::int > 0 AND has_function_privilege('pg_try_advisory_xact_lock(bigint)', 'EXECUTE')
+		THEN set_config('interlock.fence_count', (coalesce(nullif(current_setting('interlock.fence_count', true), ''), '0')::int + 1)::text, true)::int END,
 	'role', quote_ident(current_user),
 	'tables', (
 		SELECT json_agg(json_build_object('schema', quote_ident(f.nspname), 'name', quote_ident(f.relname),
@@ -46,13 +49,14 @@ SELECT json_build_object(
 			AND (own.nspname = 'public' OR to_regrole(quote_ident(own.nspname)) IS NOT NULL)
 	))::text`
 
-func (t Table) preparePostgres(ctx context.Context, conn Conn) ([]string, error) {
+func (t Table) preparePostgres(ctx context.Context, conn Conn) (names []string, show bool, err error) {
 	var reply string
 	if err := conn.Scan(ctx, &reply, postgresPrepare, t.IdleSeconds(ctx), t.unqualified()); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	var found struct {
 		Role   string `json:"role"`
+		Count  int    `json:"count"`
 		Tables []struct {
 			Schema string `json:"schema"`
 			Name   string `json:"name"`
@@ -60,19 +64,20 @@ func (t Table) preparePostgres(ctx context.Context, conn Conn) ([]string, error)
 		} `json:"tables"`
 	}
 	if err := json.Unmarshal([]byte(reply), &found); err != nil {
-		return nil, fmt.Errorf("list fence tables: %w", err)
+		return nil, false, fmt.Errorf("list fence tables: %w", err)
 	}
+	show = found.Count > 0 && found.Count <= maxShown
 	if len(found.Tables) == 0 {
-		return []string{t.Name}, nil
+		return []string{t.Name}, show, nil
 	}
-	names := make([]string, len(found.Tables))
+	names = make([]string, len(found.Tables))
 	for i, table := range found.Tables {
 		if names[i] = table.Schema + "." + table.Name; !table.Usable {
-			return nil, fmt.Errorf("%w: %s may have newer tokens, but is not owned by role %s; "+
+			return nil, false, fmt.Errorf("%w: %s may have newer tokens, but is not owned by role %s; "+
 				`choose one table with Table("schema.name"), or keep a single one in schema public (see docs/fencing.md)`, lock.ErrRefused, names[i], found.Role)
 		}
 	}
-	return names, nil
+	return names, show, nil
 }
 
 // unqualified returns the table's name as the catalog spells it, or "" if it has a schema.

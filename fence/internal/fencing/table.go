@@ -69,7 +69,7 @@ func (t Table) IdleSeconds(ctx context.Context) int64 {
 // Migrate creates the table unless it is usable already, since the user may lack the right
 // to create one. conn runs each statement in its own transaction.
 func (t Table) Migrate(ctx context.Context, conn Conn) error {
-	tables, err := t.WithIdleTimeout(0).prepare(ctx, conn)
+	tables, _, err := t.WithIdleTimeout(0).prepare(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -87,13 +87,18 @@ func (t Table) Migrate(ctx context.Context, conn Conn) error {
 // Raise raises a resource's token in the transaction tx. It returns that token, or a greater
 // one that the database has seen.
 func (t Table) Raise(ctx context.Context, tx Conn, resource string, token lock.Token) (lock.Token, error) {
-	tables, err := t.prepare(ctx, tx)
+	tables, show, err := t.prepare(ctx, tx)
 	if err != nil {
 		return 0, fmt.Errorf("fence %q: %w", resource, err)
 	}
 	highest := token
 	for _, table := range tables {
-		seen, err := t.Dialect.For(table).raise(ctx, tx, []byte(resource), int64(token))
+		var seen int64
+		if show {
+			seen, err = raiseShown(ctx, tx, table, []byte(resource), int64(token))
+		} else {
+			seen, err = t.Dialect.For(table).raise(ctx, tx, []byte(resource), int64(token))
+		}
 		if err != nil {
 			return 0, fmt.Errorf("fence %q: %w", resource, t.explain(err))
 		}
@@ -118,15 +123,15 @@ func (s Statements) raise(ctx context.Context, tx Conn, resource []byte, token i
 }
 
 // prepare applies the settings that a fenced transaction needs, and returns the tables that
-// have its tokens: at least one.
-func (t Table) prepare(ctx context.Context, conn Conn) ([]string, error) {
+// have its tokens: at least one. show says whether to use raiseShown.
+func (t Table) prepare(ctx context.Context, conn Conn) (tables []string, show bool, err error) {
 	switch t.Dialect {
 	case &Postgres:
 		return t.preparePostgres(ctx, conn)
 	case &SQLite:
-		return []string{t.Name}, SetBusyTimeout(ctx, conn)
+		return []string{t.Name}, false, SetBusyTimeout(ctx, conn)
 	}
-	return []string{t.Name}, nil
+	return []string{t.Name}, false, nil
 }
 
 // SetBusyTimeout makes a connection to SQLite wait up to 5 s while another writes, unless it
