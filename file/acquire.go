@@ -140,7 +140,7 @@ func (s *store) open(path string) (*os.File, error) {
 			return nil, err
 		}
 		if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-			return nil, errors.Join(fmt.Errorf("%s is not a regular file", path), err, f.Close())
+			return nil, errors.Join(fmt.Errorf("%s is %w", path, errNotRegular), err, f.Close())
 		}
 		return f, nil
 	}

@@ -129,8 +129,10 @@ func (s *store) create(path string, content []byte) error {
 		return nil
 	case errors.Is(err, fs.ErrNotExist): // the last reader has just removed the folder
 		return nil
-	default:
+	case isPermanent(err):
 		return fmt.Errorf("%w (a lock directory needs a file system with hard links)", err)
+	default:
+		return err
 	}
 }
 

@@ -3,14 +3,19 @@ package file
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"slices"
 	"syscall"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
-// errRemoved means that an open file is no longer the one at its path.
-var errRemoved = errors.New("lock file was removed or replaced")
+var (
+	errRemoved    = errors.New("lock file was removed or replaced") // an open file is no longer the one at its path
+	errNotRegular = errors.New("not a regular file")
+	errOverflow   = errors.New("token counter overflow")
+)
 
 func failedAnswer(err error) driver.Answer {
 	if errors.Is(err, errRemoved) {
@@ -19,14 +24,22 @@ func failedAnswer(err error) driver.Answer {
 	return driver.Answer{Err: classifyError(err)}
 }
 
-// classifyError wraps errors that may be temporary with ErrUnavailable.
-func classifyError(err error) error {
-	for _, passing := range []error{
-		syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOLCK, syscall.EINTR,
-	} {
-		if errors.Is(err, passing) {
-			return fmt.Errorf("%w: %w", lock.ErrUnavailable, err)
-		}
-	}
-	return err
+// classifyError marks an error as permanent or temporary.
+func classifyError(err error) error { return errclass.Classify(err, isPermanent) }
+
+// isPermanent reports whether an error lasts until somebody repairs the directory or its rights.
+// A disk that is full, read-only or failing is temporary.
+func isPermanent(err error) bool {
+	return slices.ContainsFunc([]error{
+		fs.ErrPermission, errors.ErrUnsupported, errCorrupt, errOverflow, errNotRegular,
+		syscall.ELOOP, syscall.ENOTDIR, syscall.EISDIR, syscall.ENAMETOOLONG,
+	}, func(permanent error) bool { return errors.Is(err, permanent) })
+}
+
+// classifyOpenError is classifyError for Open, where a place in which no directory can be created is
+// a mistake too.
+func classifyOpenError(err error) error {
+	return errclass.Classify(err, func(err error) bool {
+		return isPermanent(err) || errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrNotExist)
+	})
 }

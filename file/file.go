@@ -120,7 +120,7 @@ func newStore(ctx context.Context, o Options) (*store, error) {
 		if err := makeDir(dir); o.Dir == "" && errors.Is(err, fs.ErrPermission) {
 			return nil, noDefault(err) // the home of a service's user often does not exist
 		} else if err != nil {
-			return nil, classifyError(err)
+			return nil, classifyOpenError(err)
 		}
 	}
 	s, err := storeAt(dir)
@@ -138,11 +138,11 @@ func newStore(ctx context.Context, o Options) (*store, error) {
 func storeAt(dir string) (*store, error) {
 	existing, err := nearestDir(dir)
 	if err != nil {
-		return nil, classifyError(err)
+		return nil, classifyOpenError(err)
 	}
 	kind, err := fileSystem(existing)
 	if err != nil {
-		return nil, classifyError(fmt.Errorf("identify the file system of %s: %w", dir, err))
+		return nil, classifyOpenError(fmt.Errorf("identify the file system of %s: %w", dir, err))
 	}
 	return storeOn(kind, dir)
 }

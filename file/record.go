@@ -166,7 +166,7 @@ func writeNext(f *os.File, last int64, name, owner string, now time.Time) (int64
 	}
 	last = max(last, c.last.token)
 	if last == math.MaxInt64 {
-		return 0, errors.New("token counter overflow")
+		return 0, errOverflow
 	}
 	r := record{token: max(last+1, now.UnixMicro()), name: name, owner: owner}
 	slot, err := r.encode()
