@@ -117,3 +117,20 @@ func TestFullDisk(t *testing.T) {
 	}
 	expect.Free(t, held)
 }
+
+func TestAcquire_DiskTurnsReadOnly(t *testing.T) {
+	dir := smallDisk(t)
+	l, err := New(t.Context(), Options{Dir: dir})
+	expect.OK(t, err)
+	defer l.Close()
+	expect.OK(t, unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+	if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("TryAcquire: %v, want ErrUnavailable", err)
+	}
+	if _, err := New(t.Context(), Options{Dir: filepath.Join(dir, "new")}); err == nil || errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("New: %v, want a permanent error", err)
+	}
+	expect.OK(t, unix.Mount("", dir, "", unix.MS_REMOUNT, ""))
+	_, err = l.TryAcquire(t.Context(), "n")
+	expect.OK(t, err)
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
@@ -30,6 +31,7 @@ func TestOperations(t *testing.T) {
 	t.Run("a hanging dialer", func(t *testing.T) { hangingDialer(t, server) })
 	t.Run("fair turns", func(t *testing.T) { fairTurns(t, server) })
 	t.Run("reservations end", func(t *testing.T) { reservationsEnd(t, server) })
+	t.Run("error classes", func(t *testing.T) { errorClasses(t, server) })
 	t.Run("inspect", func(t *testing.T) { inspects(t, server) })
 	t.Run("inspect slots and waiters", func(t *testing.T) { inspectsSlotsAndWaiters(t, server) })
 	t.Run("doctor", func(t *testing.T) { doctor(t, server) }) // last: it changes the server
@@ -268,4 +270,40 @@ func inspectsSlotsAndWaiters(t *testing.T, server *testserver.MariaDB) {
 	})
 	must(t, h.Release(t.Context()))
 	expect.Next(t, "the hand-off", got)
+}
+
+func TestOpen_NameAlsoHasAReplica(t *testing.T) {
+	t.Parallel()
+	primary, replica := testserver.NeedMariaDB(t), testserver.NeedMariaDB(t)
+	execute(t, replica, "SET GLOBAL read_only = 1")
+	config := client.NewConfig()
+	config.User, config.Net, config.Addr = "root", "tcp", "db.interlock.test:3306"
+	s := &Store{config: config, dialer: dialer.New(dialer.Config{Lookup: func(context.Context, string) ([]string, error) {
+		return slices.Concat(replica.Addrs(), primary.Addrs()), nil
+	}})}
+	defer s.dialer.Close()
+	config.DialFunc = s.dialer.Dial
+	c, err := s.dial(t.Context(), func() {})
+	must(t, err)
+	defer c.close()
+	if c.readOnly {
+		t.Error("the connection is to the replica")
+	}
+}
+
+// An unknown database is a typo at Open. Later it is being restored, or the like.
+func errorClasses(t *testing.T, server *testserver.MariaDB) {
+	url := "mysql://root@" + server.Addrs()[0]
+	for _, mistake := range []string{"/restored", "?time_zone='Nowhere'", "?sql_mode=NONSENSE", "?charset=nonsense"} {
+		if _, err := lock.Open(t.Context(), url+mistake); !errors.Is(err, lock.ErrRefused) {
+			t.Errorf("Open with %s: %v, want ErrRefused", mistake, err)
+		}
+	}
+	execute(t, server, "CREATE DATABASE restored")
+	l := openLocker(t, server.Addrs()[0]+"/restored")
+	acquire(t, l) // uses up the connection that Open made
+	execute(t, server, "DROP DATABASE restored")
+	if _, err := l.TryAcquire(t.Context(), "n", lock.TTL(time.Minute)); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("TryAcquire: %v, want ErrUnavailable", err)
+	}
 }

@@ -147,5 +147,5 @@ func (v *vote) failure(j *clockCheck) error {
 			}
 		}
 	}
-	return quorumError(fmt.Sprintf("%d of %d servers granted the lock, %d are needed", yes, len(s.nodes), s.quorum), v.failed)
+	return s.quorumError(fmt.Sprintf("%d of %d servers granted the lock, %d are needed", yes, len(s.nodes), s.quorum), v.failed)
 }

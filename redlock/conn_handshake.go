@@ -31,6 +31,8 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 	for i, n := range s.nodes {
 		err := errs[i]
 		switch {
+		case errors.Is(err, errReplica):
+			return fmt.Errorf("%s: %w: %w", n.addr, driver.ErrUnsupported, errReplica)
 		case errors.Is(err, driver.ErrUnavailable):
 			down = append(down, fmt.Errorf("%s: %w", n.addr, err))
 			continue
@@ -137,7 +139,7 @@ func (n *node) checkServer(info string) error {
 	case redisconn.InfoField(info, "cluster_enabled") == "1":
 		return fmt.Errorf("%w: the server is a Cluster node: Redlock needs independent masters", driver.ErrUnsupported)
 	case redisconn.InfoField(info, "role") != "master":
-		return fmt.Errorf("%w: the server is a replica: Redlock needs independent masters", driver.ErrUnsupported)
+		return errReplica
 	case !n.allowEviction:
 		return redisconn.CheckEviction(info)
 	}

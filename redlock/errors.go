@@ -17,11 +17,14 @@ func (n *node) classifyError(err error) error {
 	return fmt.Errorf("%s: %w", n.addr, redisconn.Explain(err))
 }
 
-// quorumError returns one error for all servers' errors: ErrUnavailable, unless none of them
-// can pass by itself.
-func quorumError(message string, errs []error) error {
+// errReplica is temporary, since a switchover passes through it. Only Open refuses a replica.
+var errReplica = errors.New("the server is a replica: Redlock needs independent masters")
+
+// quorumError returns one error for all servers' errors. It is ErrUnavailable unless all are
+// permanent, and leave no majority.
+func (s *store) quorumError(message string, errs []error) error {
 	kind := driver.ErrUnavailable
-	if len(errs) > 0 && !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, driver.ErrUnavailable) }) {
+	if len(errs) > len(s.nodes)-s.quorum && !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, kind) }) {
 		return fmt.Errorf("%s: %w", message, errors.Join(errs...))
 	}
 	var texts []string

@@ -141,7 +141,7 @@ func (r *renewal) close(claims []*driver.Claim) {
 				c.Err = driver.ErrRevoked
 			}
 		default:
-			c.Answer = driver.Answer{Err: quorumError(fmt.Sprintf("%d of %d servers renewed the lock, %d are needed", yes, n, q), a.failed)}
+			c.Answer = driver.Answer{Err: r.s.quorumError(fmt.Sprintf("%d of %d servers renewed the lock, %d are needed", yes, n, q), a.failed)}
 			r.unconfirmed = append(r.unconfirmed, refill{a.h, cmp.Or(c.Keep, c.TTL)})
 		}
 	}

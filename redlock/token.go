@@ -134,6 +134,6 @@ func (w *tokenWrite) decided() bool {
 // tokenError returns why a claim that has won its round has no token.
 func (v *vote) tokenError() error {
 	s := v.h.s
-	return quorumError(fmt.Sprintf("%d of %d servers confirmed the fencing token, %d are needed", bits.OnesCount64(v.confirmed), len(s.nodes), s.quorum),
+	return s.quorumError(fmt.Sprintf("%d of %d servers confirmed the fencing token, %d are needed", bits.OnesCount64(v.confirmed), len(s.nodes), s.quorum),
 		append(v.failed, fmt.Errorf("%w: acquisition rolled back", driver.ErrUnavailable)))
 }

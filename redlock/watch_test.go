@@ -1,9 +1,13 @@
 package redlock
 
 import (
+	"errors"
+	"net"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
@@ -32,4 +36,22 @@ func TestQuarantine_CountsFromAnotherLockersContact(t *testing.T) {
 	time.Sleep(1200 * time.Millisecond) // the quarantine
 	tryLock(t, idle, "a")
 	tryLock(t, open1(t, url), "b")
+}
+
+func TestAcquire_ServerBecameAReplica(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 2, testserver.RedisOptions{})
+	l, c := open1(t, urlOf(ss[:1].addrs(), "quarantine=off")), admin(t, ss[0].Addr())
+	host, port, _ := net.SplitHostPort(ss[1].Addr())
+	must(t, c.ReplicaOf(t.Context(), host, port).Err())
+	must(t, c.ClientKillByFilter(t.Context(), "TYPE", "normal").Err())
+	within(t, 10*time.Second, "the error names the replica", func() bool {
+		_, err := l.TryAcquire(t.Context(), "n")
+		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrUnsupported) {
+			t.Fatalf("TryAcquire: %v, want ErrUnavailable", err)
+		}
+		return strings.Contains(err.Error(), "is a replica")
+	})
+	must(t, c.ReplicaOf(t.Context(), "NO", "ONE").Err())
+	nextToken(t, l)
 }
