@@ -76,8 +76,12 @@ func (c *Cell) open(role, url string, opts ...lock.SetupOption) (l lock.Locker) 
 	c.Helper()
 	logger := slog.New(slog.NewTextHandler(os.Stdout, nil)).With("role", role)
 	opts = append([]lock.SetupOption{lock.Logger(logger), lock.Owner(role)}, opts...)
+	open := c.Store.Open
+	if c.opener != nil {
+		open = c.opener
+	}
 	var err error
-	asApplication(func() { l, err = c.Store.Open(c.Bounded(), url, opts...) })
+	asApplication(func() { l, err = open(c.Bounded(), url, opts...) })
 	c.Must(err)
 	c.lockersMu.Lock()
 	defer c.lockersMu.Unlock()

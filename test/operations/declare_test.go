@@ -3,19 +3,21 @@
 package operations
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/test/catalog"
 )
 
 // Operation is a kind of maintenance. Its value is its name in -run.
 type Operation string
 
-// The operations; see [operations] for what they mean.
+// The operations; see [groups] for what they mean.
 const (
 	Restart         Operation = "restart"
 	Switchover      Operation = "switchover"
@@ -34,26 +36,47 @@ const (
 	Migration       Operation = "migration"
 )
 
-var operations = []struct {
+type description struct {
 	name    Operation
 	meaning string
-}{
-	{Restart, "The servers restart one after the other."},
-	{Switchover, "An administrator makes another server the primary."},
-	{Failover, "Another server becomes the primary, and the old one keeps running."},
-	{SilentMember, "Each member in turn stops answering. A server that has no substitute does so for 12 s."},
-	{CannotServe, "A member answers, but cannot serve."},
-	{NewMember, "A member is added or replaced."},
-	{Resharding, "The locks move to another shard."},
-	{DNSOutage, "The nameserver fails for more than 95 s, and then all connections are reset."},
-	{NameMoves, "Each server's host name gets a new address, and the old address later stops answering."},
-	{NoConnections, "New connections are refused for 95 s."},
-	{NewPassword, "The password is rotated."},
-	{TokenExpires, "A login token expires."},
-	{StoreFull, "The store reaches its limit of memory or space."},
-	{OpenTransaction, "An administrator leaves a transaction open."},
-	{Migration, "A schema migration runs in the database."},
 }
+
+// groups are the tables of docs/production.md.
+var groups = []struct {
+	title      string
+	operations []description
+}{
+	{"Planned work on servers", []description{
+		{Restart, "The servers restart one after the other."},
+		{Switchover, "An administrator makes another server the primary."},
+		{NewMember, "A member is added or replaced."},
+		{Resharding, "The locks move to another shard."},
+	}},
+	{"Servers that fail", []description{
+		{Failover, "Another server becomes the primary, and the old one keeps running."},
+		{SilentMember, "Each member in turn stops answering. A server that has no substitute does so for 12 s."},
+		{CannotServe, "A member answers, but cannot serve."},
+		{StoreFull, "The store reaches its limit of memory or space."},
+	}},
+	{"The network", []description{
+		{DNSOutage, "The nameserver fails for more than 95 s, and then all connections are reset."},
+		{NameMoves, "Each server's host name gets a new address, and the old address later stops answering."},
+		{NoConnections, "New connections are refused for 95 s."},
+	}},
+	{"Logins and data", []description{
+		{NewPassword, "The password is rotated."},
+		{TokenExpires, "A login token expires."},
+		{OpenTransaction, "An administrator leaves a transaction open."},
+		{Migration, "A schema migration runs in the database."},
+	}},
+}
+
+var operations = func() (all []description) {
+	for _, group := range groups {
+		all = append(all, group.operations...)
+	}
+	return all
+}()
 
 // Outcome is a way in which a cell differs from the usual result.
 type Outcome string
@@ -164,6 +187,7 @@ type spec struct {
 	setup      catalog.Setup
 	action     Action
 	exceptions []Exception
+	opener     func(context.Context, string, ...lock.SetupOption) (lock.Locker, error) // nil stands for the set-up's
 }
 
 func (s spec) name() string {

@@ -46,7 +46,7 @@ func TestMatrix(t *testing.T) {
 		case r.skipped:
 			t.Skip(r.output)
 		default:
-			t.Log(r.output)
+			t.Logf("%.1f s of processor time\n%s", r.cpu.Seconds(), r.output)
 		}
 	})
 	fmt.Print(summary(m, results))
@@ -85,6 +85,7 @@ type result struct {
 	output   string
 	problems []string // none if it passed
 	skipped  bool
+	cpu      time.Duration // with that of its servers and commands
 }
 
 var (
@@ -103,6 +104,7 @@ func runProcess(test string, s spec, started func()) (r result) {
 	process, err := child.Start(cmd, nil)
 	if err == nil {
 		err = process.Wait()
+		r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	}
 	r.output = watcher.output.String()
 	r.skipped = strings.Contains(r.output, "--- SKIP: "+test)
@@ -143,6 +145,7 @@ func summary(m matrix, results map[string]result) string {
 	var grid, failures strings.Builder
 	marks, rows := make(map[position]string), make(map[string]bool)
 	counts := make(map[string]int)
+	var cpu time.Duration
 	for _, s := range m.cells {
 		r, ran := results[s.name()]
 		if !ran {
@@ -161,6 +164,7 @@ func summary(m matrix, results map[string]result) string {
 		marks[position{s.setup.Name, s.action.Operation}] += mark
 		rows[s.setup.Name] = true
 		counts[mark]++
+		cpu += r.cpu
 	}
 	const nameWidth, width = 28, 5
 	for i, operation := range operations {
@@ -180,8 +184,8 @@ func summary(m matrix, results map[string]result) string {
 		}
 		fmt.Fprintln(&grid, strings.TrimRight(line, " "))
 	}
-	return fmt.Sprintf("\n%s\n%d passed (.), %d passed with a declared exception (e), %d failed (F), %d skipped (s); - does not apply\n%s",
-		&grid, counts["."], counts["e"], counts["F"], counts["s"], &failures)
+	return fmt.Sprintf("\n%s\n%d passed (.), %d passed with a declared exception (e), %d failed (F), %d skipped (s); - does not apply\nProcessor time: %.0f s\n%s",
+		&grid, counts["."], counts["e"], counts["F"], counts["s"], cpu.Seconds(), &failures)
 }
 
 func TestDeclarations(t *testing.T) {

@@ -1,0 +1,158 @@
+//go:build linux
+
+package operations
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/test/catalog"
+)
+
+// mutant is a cell on the file store, with a fault that begins with the action.
+type mutant struct {
+	name       string
+	want       string // in one of the cell's problems; empty if it must pass
+	exceptions []Exception
+
+	answer func(*driver.Claim) bool // may answer in the store's place
+	alter  func(*driver.Claim)      // may change the store's answer
+	do     func(*Cell)
+}
+
+func mutants() []mutant {
+	granted := driver.Answer{State: driver.Granted, Slot: 1}
+	unavailable := driver.Answer{Err: lock.ErrUnavailable}
+	loses := answerWith(driver.Renew, "holder", ExclusiveLock, driver.Answer{State: driver.Gone, Err: driver.ErrTaken})
+	declare := func(e Exception) []Exception { return []Exception{e} }
+	return []mutant{
+		{name: "correct"},
+		{name: "second-holder", want: `two holders: "exclusive"`, answer: answerWith(takeOrRenew, "rival", ExclusiveLock, granted)},
+		{name: "writer-beside-reader", want: `two holders: "shared"`, answer: answerWith(takeOrRenew, "rival", SharedLock, granted)},
+		{name: "third-slot", want: `two holders: "slots"`, answer: answerWith(takeOrRenew, "rival", SlotsLock, granted)},
+		{name: "second-leader", want: `two holders: "leader"`, answer: answerWith(takeOrRenew, "standby", LeaderLock, driver.Answer{State: driver.Granted, Token: 1 << 62})},
+		{
+			name: "overlap-too-long", want: "two holders", answer: answerWith(takeOrRenew, "rival", ExclusiveLock, granted),
+			exceptions: declare(Exception{Outcome: TwoHolders, For: time.Millisecond}),
+		},
+		{name: "token-repeats", want: "tokens fall", alter: func(c *driver.Claim) { c.Token = min(c.Token, 1) }},
+		{name: "loss", want: "locks lost", answer: loses},
+		{name: "declared-loss", answer: loses, exceptions: declare(Exception{Outcome: LocksLost})},
+		{name: "loss-of-another", want: "locks lost", answer: loses, exceptions: declare(Exception{Outcome: LocksLost, Locks: []string{SharedLock}})},
+		{name: "needless-exception", want: "did not occur", exceptions: declare(Exception{Outcome: LocksLost})},
+		{name: "standby-refused", want: "leader.Run ended", answer: answerWith(driver.Take, "standby", LeaderLock, driver.Answer{Err: lock.ErrRefused})},
+		{name: "standby-stuck", want: "did not take over", answer: answerWith(driver.Take, "standby", LeaderLock, unavailable)},
+		{name: "idle-stuck", want: "the idle Locker", answer: answerWith(driver.Take, "idle", "idle-", unavailable)},
+		{name: "command-fails", want: "interlock run: exit status", do: func(c *Cell) { c.Store.FencedURL = "file:///dev/null/locks" }},
+		{name: "command-elsewhere", want: "got the holder's lock", do: func(c *Cell) { c.Store.URL = "file://" + c.TempDir() }},
+		{name: "entry-left", want: "left at the store", answer: answerWith(driver.Free, "holder", ExclusiveLock, driver.Answer{State: driver.Gone})},
+		{name: "goroutine-left", want: "goroutines are left", alter: firstTime(func() { go time.Sleep(time.Hour) })},
+		{name: "connection-left", want: "connections are left", alter: firstTime(leakConnection)},
+		{name: "password-printed", want: "password is shown", alter: firstTime(func() { fmt.Println(catalog.Password) })},
+	}
+}
+
+// takeOrRenew stands for both in answerWith.
+const takeOrRenew driver.Op = 255
+
+// answerWith answers one owner's requests for the names that begin with prefix.
+func answerWith(op driver.Op, owner, prefix string, answer driver.Answer) func(*driver.Claim) bool {
+	return func(c *driver.Claim) bool {
+		if c.Owner != owner || !strings.HasPrefix(c.Name, prefix) || c.Op != op && (op != takeOrRenew || c.Op == driver.Free) {
+			return false
+		}
+		c.Answer = answer
+		return true
+	}
+}
+
+func firstTime(f func()) func(*driver.Claim) {
+	f = sync.OnceFunc(f)
+	return func(*driver.Claim) { f() }
+}
+
+// leaked keeps the garbage collector from closing what leakConnection opened.
+var leaked []any
+
+func leakConnection() {
+	listener, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		panic(err)
+	}
+	conn, err := new(net.Dialer).DialContext(context.Background(), "tcp", listener.Addr().String())
+	if err != nil {
+		panic(err)
+	}
+	leaked = append(leaked, listener, conn)
+}
+
+type mutantStore struct {
+	driver.Store
+	mutant
+
+	active *atomic.Bool
+}
+
+func (s mutantStore) Do(ctx context.Context, claims []*driver.Claim) {
+	for _, c := range claims {
+		active := s.active.Load()
+		if active && s.answer != nil && s.answer(c) {
+			continue
+		}
+		s.Store.Do(ctx, []*driver.Claim{c})
+		if active && s.alter != nil {
+			s.alter(c)
+		}
+	}
+}
+
+func (m mutant) spec() spec {
+	active := new(atomic.Bool)
+	return spec{
+		setup: catalog.Named("file"), exceptions: m.exceptions,
+		opener: func(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
+			store, err := lock.OpenBackend(ctx, url)
+			if err != nil {
+				return nil, err
+			}
+			return lock.New(mutantStore{store, m, active}, opts...)
+		},
+		action: Action{Operation: Operation(m.name), Do: func(c *Cell) {
+			active.Store(true)
+			if m.do != nil {
+				m.do(c)
+			}
+			time.Sleep(lock.DefaultTTL / 3) // the rival tries each lock several times
+		}},
+	}
+}
+
+// TestMutants_Long proves that a cell fails for each fault that it claims to find.
+func TestMutants_Long(t *testing.T) {
+	var cells []spec
+	wants := make(map[string]string)
+	for _, m := range mutants() {
+		cells = append(cells, m.spec())
+		wants[m.spec().name()] = m.want
+	}
+	if runOwnCell(t, cells) {
+		return
+	}
+	buildCommand(t)
+	runCells(t, cells, func(t *testing.T, s spec, r result) {
+		want := wants[s.name()]
+		found := slices.ContainsFunc(r.problems, func(problem string) bool { return strings.Contains(problem, want) })
+		if found != (want != "") {
+			t.Errorf("the problems are %q, want %q:\n%s", r.problems, want, r.output)
+		}
+	})
+}

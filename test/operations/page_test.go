@@ -1,0 +1,126 @@
+//go:build linux
+
+package operations
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/interlock-go/lock/test/catalog"
+)
+
+var update = flag.Bool("update", false, "write the table into docs/production.md")
+
+const pagePath = "../../docs/production.md"
+
+var pageSection = regexp.MustCompile(`(?s)<!-- operations:[^\n]*-->\n(.*)<!-- /operations -->`)
+
+// TestPage compares the table in the manual with the declarations that the cells assert.
+func TestPage(t *testing.T) {
+	m, err := declared.plan(catalog.All())
+	if err != nil {
+		t.Error("the declarations are incomplete: see TestDeclarations")
+	}
+	page, err := os.ReadFile(pagePath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := pageSection.FindSubmatchIndex(page)
+	if at == nil {
+		t.Fatalf("%s has no section for the table", pagePath)
+	}
+	switch want := m.render(); {
+	case string(page[at[2]:at[3]]) == want:
+	case *update:
+		if err := os.WriteFile(pagePath, slices.Concat(page[:at[2]], []byte(want), page[at[3]:]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	default:
+		t.Errorf("%s is out of date: run go test ./test/operations -run Page -update", pagePath)
+	}
+}
+
+// render returns a table for each group of operations, each followed by its notes.
+func (m *matrix) render() string {
+	var page strings.Builder
+	var notes []string
+	for _, group := range groups {
+		first := len(notes)
+		fmt.Fprintf(&page, "### %s\n\n", group.title)
+		head, rule := "| set-up |", "|---|"
+		for _, operation := range group.operations {
+			fmt.Fprintf(&page, "- **%s**: %s\n", operation.name, operation.meaning)
+			head, rule = head+" "+string(operation.name)+" |", rule+"---|"
+		}
+		fmt.Fprintf(&page, "\n%s\n%s\n", head, rule)
+		for _, setup := range m.setups {
+			fmt.Fprintf(&page, "| [%s](backends/%s.md) |", setup.Name, setup.Page)
+			for _, operation := range group.operations {
+				fmt.Fprintf(&page, " %s |", m.renderCell(position{setup.Name, operation.name}, func(reason string) int {
+					if !slices.Contains(notes[first:], reason) {
+						notes = append(notes, reason)
+					}
+					return first + slices.Index(notes[first:], reason) + 1
+				}))
+			}
+			page.WriteString("\n")
+		}
+		page.WriteString("\n")
+		for i := first; i < len(notes); i++ {
+			fmt.Fprintf(&page, "%d. %s\n", i+1, notes[i])
+		}
+		if len(notes) > first {
+			page.WriteString("\n")
+		}
+	}
+	return page.String()
+}
+
+// renderCell returns the outcomes of an operation's variants. note returns the number of a reason.
+func (m *matrix) renderCell(at position, note func(reason string) int) string {
+	var variants, outcomes []string
+	for _, cell := range m.cells {
+		if (position{cell.setup.Name, cell.action.Operation}) == at {
+			variants, outcomes = append(variants, cell.action.Variant), append(outcomes, renderExceptions(cell.exceptions, note))
+		}
+	}
+	switch len(slices.Compact(slices.Clone(outcomes))) {
+	case 0:
+		return "–"
+	case 1:
+		return outcomes[0]
+	}
+	for i, variant := range variants {
+		if variant != "" {
+			outcomes[i] = "*" + variant + "*: " + outcomes[i]
+		}
+	}
+	slices.SortStableFunc(outcomes, func(a, b string) int { return strings.Count(a[:1], "*") - strings.Count(b[:1], "*") })
+	return strings.Join(outcomes, "<br>")
+}
+
+func renderExceptions(exceptions []Exception, note func(reason string) int) string {
+	if len(exceptions) == 0 {
+		return "ok"
+	}
+	words := make([]string, len(exceptions))
+	for i, e := range exceptions {
+		words[i] = string(e.Outcome)
+		if e.Locks != nil {
+			words[i] = "affected " + words[i]
+		}
+		if e.Maybe {
+			words[i] = "maybe " + words[i]
+		}
+		if e.For > 0 {
+			words[i] += fmt.Sprintf(" for up to %g s", e.For.Seconds())
+		}
+		words[i] += fmt.Sprintf(" (%d)", note(e.Because))
+	}
+	return strings.Join(words, ", ")
+}
