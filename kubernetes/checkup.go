@@ -21,21 +21,20 @@ var _ checkup.Patient = (*store)(nil)
 // probeKey is the key of no lock, since it has no prefix.
 const probeKey = "interlock-probe"
 
-// checkServer reads a Lease. After silence or a 5xx it tries again on a new connection, which
-// may reach another of the usual three API servers.
+// checkServer reads a Lease. Without a reply, or after a 5xx, it tries again on a new
+// connection, which may reach another of the usual three API servers.
 func (l *leases) checkServer(ctx context.Context) error {
 	request := l.request(http.MethodGet, l.namespace).Name(leaseName(probeKey))
 	for attempt, again := 0, true; attempt < 2 && again; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, connectTimeout)
 		header, err := l.sendOnce(limited, request, nil)
-		silent := header == nil && limited.Err() != nil
 		cancel()
 		switch {
 		case isMissingLease(err) && header.Get("Date") != "":
 			return nil
 		case apierrors.IsTooManyRequests(err):
 			sleep(ctx, retryAfter(header))
-		case silent || statusCode(err)/100 == 5:
+		case header == nil || statusCode(err)/100 == 5:
 			l.disconnect()
 			sleep(ctx, 100*time.Millisecond)
 		default:

@@ -35,6 +35,7 @@ type conn struct {
 	transport  http.RoundTripper
 	served     atomic.Int64 // counts the requests that a server has carried out or rejected
 	fixedToken bool         // the credentials are a token that is never read again
+	mayHang    bool         // transport may ignore a context: it is the user's, or runs a credential plugin
 	replace    func()       // asks for new connections
 	disconnect func()       // closes the connections, if they are its own
 	close      func()
@@ -71,7 +72,11 @@ func newConn(shared *rest.Config, dial dialer.DialFunc) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{fixedToken: config.BearerToken != "" && config.BearerTokenFile == "", replace: func() {}}
+	c := &conn{
+		fixedToken: config.BearerToken != "" && config.BearerTokenFile == "",
+		mayHang:    config.ExecProvider != nil || config.AuthProvider != nil,
+		replace:    func() {},
+	}
 	if c.transport, err = rest.TransportFor(&config); err != nil {
 		return nil, err
 	}
@@ -123,7 +128,7 @@ func connFromClient(client Client) (*conn, error) {
 		return nil, fmt.Errorf("%w: the client is not for coordination.k8s.io/v1: pass clientset.CoordinationV1()", lock.ErrInvalid)
 	}
 	base.Path, base.RawQuery = root, ""
-	c := &conn{transport: http.DefaultTransport, disconnect: func() {}, close: func() {}}
+	c := &conn{transport: http.DefaultTransport, mayHang: true, disconnect: func() {}, close: func() {}}
 	if theirs.Client != nil && theirs.Client.Transport != nil {
 		c.transport = theirs.Client.Transport
 	}

@@ -100,12 +100,15 @@ func (c *conn) sendOnce(ctx context.Context, r *rest.Request, into runtime.Objec
 	return header, err
 }
 
-// RoundTrip passes the reply's header on to sendOnce. It returns when the request's context
-// ends, which a credential plugin or a user's transport may ignore.
-func (c *conn) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := await.Call(r.Context(),
-		func() (*http.Response, error) { return c.transport.RoundTrip(r) },
-		func(late *http.Response) { _ = late.Body.Close() })
+// RoundTrip passes the reply's header on to sendOnce.
+func (c *conn) RoundTrip(r *http.Request) (response *http.Response, err error) {
+	if c.mayHang {
+		response, err = await.Call(r.Context(),
+			func() (*http.Response, error) { return c.transport.RoundTrip(r) },
+			func(late *http.Response) { _ = late.Body.Close() })
+	} else {
+		response, err = c.transport.RoundTrip(r)
+	}
 	if header, ok := r.Context().Value(headerKey{}).(*http.Header); ok && err == nil {
 		*header = response.Header
 	}

@@ -25,12 +25,16 @@ const (
 )
 
 // Kubernetes is a kube-apiserver with RBAC, on an etcd of its own. It has no nodes and no
-// controllers. Its Members are the API server alone.
+// controllers. Its Members are the API servers alone.
 type Kubernetes struct {
 	Members
-	certs  *Certs
-	tokens map[string]string // by user
-	client *http.Client
+
+	Etcd *Etcd
+
+	program string
+	certs   *Certs
+	tokens  map[string]string // by user
+	client  *http.Client
 }
 
 // HasKubernetes reports whether [NeedKubernetes] would start a server.
@@ -63,8 +67,8 @@ func startKubernetes(ctx context.Context, program string, etcd *Etcd) (_ *Kubern
 	if err != nil {
 		return nil, err
 	}
-	p := &process{tempDir: dir, Server: child.Server{Path: program, Dir: dir, LogFile: filepath.Join(dir, "log")}}
-	k := &Kubernetes{tokens: map[string]string{KubeAdmin: rand.Text(), KubeApp: rand.Text()}}
+	k := &Kubernetes{Etcd: etcd, program: program, tokens: map[string]string{KubeAdmin: rand.Text(), KubeApp: rand.Text()}}
+	p := &process{tempDir: dir, Server: child.Server{Dir: dir}}
 	k.Members = Members{{addr: loopback(port), dir: dir, host: p, probe: k.probe}}
 	defer func() {
 		if err != nil {
@@ -79,29 +83,63 @@ func startKubernetes(ctx context.Context, program string, etcd *Etcd) (_ *Kubern
 		return nil, err
 	}
 	k.client = &http.Client{Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
-	tokenFile := filepath.Join(dir, "tokens.csv")
 	users := k.tokens[KubeAdmin] + ",admin,1,system:masters\n" + k.tokens[KubeApp] + ",system:serviceaccount:shop:app,2\n"
-	if err := os.WriteFile(tokenFile, []byte(users), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "tokens.csv"), []byte(users), 0o600); err != nil {
 		return nil, err
 	}
-	p.Env = []string{"KUBERNETES_SERVICE_HOST=", "KUBERNETES_SERVICE_PORT=", "KUBECONFIG="}
-	p.Args = []string{
-		"--etcd-servers=http://" + etcd.Addrs()[0], "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port=" + strconv.Itoa(port),
-		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=127.1.0.0/24", "--cert-dir=" + dir,
-		"--tls-cert-file=" + k.certs.serverCert, "--tls-private-key-file=" + k.certs.serverKey,
-		"--token-auth-file=" + tokenFile, "--authorization-mode=RBAC", "--service-account-issuer=" + k.Server(),
-		"--service-account-key-file=" + k.certs.Cert, "--service-account-signing-key-file=" + k.certs.Key,
-	}
-	if err := p.Start(); err != nil {
+	if err := k.launch(p, port); err != nil {
 		return nil, err
 	}
 	return k, k.awaitUp(ctx)
 }
 
-func (k *Kubernetes) probe(ctx context.Context, _ string) error {
-	_, err := k.Do(ctx, http.MethodGet, "/readyz", "")
+// launch starts an API server, with the files of the first.
+func (k *Kubernetes) launch(p *process, port int) error {
+	p.Path, p.LogFile = k.program, filepath.Join(p.Dir, "log")
+	p.Env = []string{"KUBERNETES_SERVICE_HOST=", "KUBERNETES_SERVICE_PORT=", "KUBECONFIG="}
+	p.Args = []string{
+		"--etcd-servers=http://" + k.Etcd.Addrs()[0], "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port=" + strconv.Itoa(port),
+		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=127.1.0.0/24", "--cert-dir=" + p.Dir,
+		"--tls-cert-file=" + k.certs.serverCert, "--tls-private-key-file=" + k.certs.serverKey,
+		"--token-auth-file=" + filepath.Join(k.Members[0].dir, "tokens.csv"), "--authorization-mode=RBAC", "--service-account-issuer=" + k.Server(),
+		"--service-account-key-file=" + k.certs.Cert, "--service-account-signing-key-file=" + k.certs.Key,
+	}
+	return p.Start()
+}
+
+// AddServer starts one more API server on the same etcd, and ends it with the test. It does
+// not become one of the Members.
+func (k *Kubernetes) AddServer(t testing.TB) *Member {
+	t.Helper()
+	m, err := retryPorts(t.Context(), startTimeout, t.TempDir(), func(ctx context.Context, dir string) (*Member, error) {
+		port, err := freePort(ctx, false)
+		if err != nil {
+			return nil, err
+		}
+		p := &process{Server: child.Server{Dir: dir}}
+		if err := k.launch(p, port); err != nil {
+			return nil, err
+		}
+		m := &Member{addr: loopback(port), dir: dir, host: p, probe: k.probe}
+		if err := m.awaitUp(ctx); err != nil {
+			return nil, errors.Join(err, p.stop())
+		}
+		return m, nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	endWith(t, Members{m}.Stop)
+	return m
+}
+
+func (k *Kubernetes) probe(ctx context.Context, addr string) error {
+	_, err := k.send(ctx, "https://"+addr, http.MethodGet, "/readyz", "")
 	return err
 }
+
+// Transport returns a transport that trusts the API servers, and has no credentials that they accept.
+func (k *Kubernetes) Transport() http.RoundTripper { return k.client.Transport }
 
 // Server is the API server's URL.
 func (k *Kubernetes) Server() string { return "https://" + k.Addrs()[0] }
@@ -114,7 +152,11 @@ var ErrNotFound = errors.New("not found")
 
 // Do sends a request as the administrator. The body is YAML, and the reply JSON.
 func (k *Kubernetes) Do(ctx context.Context, method, path, body string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, method, k.Server()+path, strings.NewReader(body))
+	return k.send(ctx, k.Server(), method, path, body)
+}
+
+func (k *Kubernetes) send(ctx context.Context, server, method, path, body string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, server+path, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
