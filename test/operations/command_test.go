@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/interlock-go/lock"
@@ -24,8 +25,12 @@ const (
 	oneShotLock = "one-shot"
 )
 
+var building sync.Mutex
+
 // buildCommand builds the command with testdata/resolver.go added.
 func buildCommand(t *testing.T) {
+	building.Lock()
+	defer building.Unlock()
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

@@ -28,11 +28,12 @@ const (
 	cellTimeout  = 10 * time.Minute
 )
 
-func TestMatrix(t *testing.T) {
+func TestMatrix_Long(t *testing.T) {
 	m, _ := declared.plan(catalog.All()) // TestDeclarations reports the error
 	if runOwnCell(t, m.cells) {
 		return
 	}
+	t.Parallel()
 	buildCommand(t)
 	var mu sync.Mutex
 	results := make(map[string]result)
