@@ -13,7 +13,7 @@ import (
 // Reconnecting is left to redisconn.Pool, one for each server. Each new connection passes the
 // checks in conn_handshake.go.
 
-// maxConnAge lets connections follow a host name that moves.
+// maxConnAge lets connections follow a host name that moves even without a Pool.
 const maxConnAge = 15 * time.Second
 
 // client has the store's own connections to one server, so that the application cannot use
@@ -23,6 +23,7 @@ type client struct {
 	theirs *goredis.Client
 	base   *goredis.Client
 	pool   *redisconn.Pool // nil if only base can manage the connections
+	tokens *streamedCredentials
 }
 
 // newClient returns a client with the options and hooks of theirs. It sends each request once,
@@ -34,6 +35,10 @@ func newClient(theirs *goredis.Client, timeout time.Duration, check func(context
 	}
 	if o.ConnMaxLifetime <= 0 || o.ConnMaxLifetime > maxConnAge {
 		o.ConnMaxLifetime = maxConnAge
+	}
+	tokens := &streamedCredentials{provider: o.StreamingCredentialsProvider}
+	if tokens.provider != nil {
+		o.StreamingCredentialsProvider, o.CredentialsProviderContext = nil, tokens.get
 	}
 	o.MinIdleConns = 0 // they would be dialed before the hooks are added
 	o.OnConnect = func(ctx context.Context, c *goredis.Conn) error {
@@ -49,7 +54,7 @@ func newClient(theirs *goredis.Client, timeout time.Duration, check func(context
 	for _, hook := range hooks {
 		base.AddHook(hook)
 	}
-	c := &client{UniversalClient: base, theirs: theirs, base: base, pool: redisconn.NewPool(base, false)}
+	c := &client{UniversalClient: base, theirs: theirs, base: base, tokens: tokens, pool: redisconn.NewPool(base, false)}
 	if c.pool != nil {
 		c.UniversalClient = c.pool.Client()
 	}
@@ -73,6 +78,7 @@ func (c *client) Subscribe(ctx context.Context, channels ...string) *goredis.Pub
 }
 
 func (c *client) Close() error {
+	defer c.tokens.close()
 	if c.pool == nil {
 		return c.base.Close()
 	}
