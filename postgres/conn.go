@@ -66,9 +66,6 @@ func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string
 	_, err := st.dial(ctx, dialOptions{ttl: ttl, only: only, onConn: func(w *conn) { s.conn = w }, validate: func(ctx context.Context, c *pgconn.PgConn) error {
 		s.pg = c
 		refused = s.handshake(ctx)
-		if refused == nil && s.conn.chosen {
-			refused = s.requireWritable(ctx)
-		}
 		if refused == nil && !s.pooled() {
 			refused = s.configure(ctx)
 		}
@@ -124,13 +121,15 @@ func (st *store) dialOnce(ctx context.Context, d dialOptions) (*pgconn.PgConn, e
 		primary = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
 	var dialed string
+	var current *conn
 	config.ValidateConnect = func(ctx context.Context, c *pgconn.PgConn) error {
 		if d.onAttempt != nil {
 			d.onAttempt(dialed, true)
 		}
 		if primary != nil {
 			var is *pgconn.NotPreferredError // prefer-standby returns it for a primary
-			if err := primary(ctx, c); err != nil && !errors.As(err, &is) {
+			var err error
+			if current.writable, err = checkSuitable(ctx, c, primary); err != nil && !errors.As(err, &is) {
 				return err
 			}
 		}
@@ -145,7 +144,7 @@ func (st *store) dialOnce(ctx context.Context, d dialOptions) (*pgconn.PgConn, e
 			if d.notice == nil {
 				return nil, errNoCancel
 			}
-			return dial(ctx, network, at)
+			return st.dialer.Dial(ctx, network, at, dial, d.ttl)
 		}
 		if d.only != "" && d.only != at {
 			return nil, errAddrSkipped
@@ -153,20 +152,16 @@ func (st *store) dialOnce(ctx context.Context, d dialOptions) (*pgconn.PgConn, e
 		if d.onAttempt != nil {
 			d.onAttempt(at, false)
 		}
-		c, err := interruptible(ctx, func() (net.Conn, error) { return dial(ctx, network, at) }, func(c net.Conn) { _ = c.Close() })
+		c, err := st.dialer.Dial(ctx, network, at, dial, d.ttl)
 		if err != nil {
 			return nil, err
 		}
-		if tcp, ok := c.(*net.TCPConn); ok {
-			_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: min(seconds(d.ttl/3), time.Minute), Interval: seconds(d.ttl / 9), Count: 3})
-		}
-		dialed = at
-		w := newConn(c)
-		w.addr, w.chosen = at, primary != nil
+		dialed, current = at, newConn(c)
+		current.addr = at
 		if d.onConn != nil {
-			d.onConn(w)
+			d.onConn(current)
 		}
-		return w, nil
+		return current, nil
 	}
 	pg, err := pgconn.ConnectConfig(context.WithValue(ctx, sessionDialKey{}, true), config)
 	st.mu.Lock()
@@ -206,10 +201,13 @@ func (st *store) resolveHosts(ctx context.Context, config *pgconn.Config) (serve
 			hosts = append(hosts, server.Host)
 		}
 	}
-	answers := st.resolver.resolveAll(ctx, st.life, config.LookupFunc, hosts)
+	answers := st.dialer.lookUpAll(ctx, config.LookupFunc, hosts, st.opened)
 	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return answers[host].addrs, answers[host].err }
 	for server := range named {
-		addresses += max(len(answers[server.Host].addrs), 1)
+		addresses++
+		if a := answers[server.Host]; a != nil { // not a Unix socket
+			addresses += max(len(a.addrs)-1, 0)
+		}
 	}
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, requestTimeout)
 	if end, ok := ctx.Deadline(); ok {

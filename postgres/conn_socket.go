@@ -23,7 +23,7 @@ const (
 type conn struct {
 	net.Conn
 	addr           string // the address that was dialled
-	chosen         bool   // the server was chosen by its state: target_session_attrs, or several hosts
+	writable       string // an SQL condition if the server was chosen by its state: see checkSuitable
 	onAsyncMessage func() // called when data or an error arrives between statements; nil while pgconn uses the connection
 
 	mu          sync.Mutex

@@ -1,14 +1,18 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // After a switchover the old primary may stay up. New processes then take locks at the new
@@ -25,24 +29,41 @@ var (
 	errReadOnly = fmt.Errorf("%w: server became read-only (switchover)", driver.ErrUnavailable)
 )
 
-// requireWritable makes every statement of the session check that the server has not been
-// made read-only since. ALTER DATABASE and ALTER ROLE change only new sessions, so it reads
-// their settings from the catalog if it may.
-func (s *session) requireWritable(ctx context.Context) error {
-	const setting = " AND current_setting('default_transaction_read_only') = 'off'"
-	catalog := ` AND NOT EXISTS (SELECT FROM pg_db_role_setting WHERE setdatabase IN (0, '` + s.database + `'::oid)
-		AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user) AND setconfig::text ~* 'default_transaction_read_only=(on|t|y|1)')`
-	for _, condition := range []string{setting + catalog, setting} {
-		row, err := queryRow(ctx, s.pg, "SELECT 1 WHERE true"+condition)
-		if err != nil && !isCode(err, "42501") {
-			return err
-		}
-		if len(row) > 0 {
-			s.writable = condition
-			break
-		}
+// The conditions for a writable server. ALTER DATABASE and ALTER ROLE change only new sessions,
+// and a pooler hands out old ones, so the catalog counts too: its most specific entry.
+const (
+	sessionIsWritable = " AND current_setting('default_transaction_read_only') = 'off'"
+	catalogIsWritable = ` AND (SELECT setconfig::text ~* 'default_transaction_read_only=(on|t|y|1)' FROM pg_db_role_setting
+		WHERE setdatabase IN (0, %s) AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user)
+		AND setconfig::text ~* 'default_transaction_read_only=' ORDER BY setrole = 0, setdatabase = 0 LIMIT 1) IS NOT TRUE`
+	// clientOverrides is true if the client's own configuration overrides the catalog.
+	clientOverrides = " AND (SELECT source FROM pg_settings WHERE name = 'default_transaction_read_only') = 'client'"
+)
+
+// checkSuitable asks suitable about a server, in the state that a new session would find. If the
+// server is writable it returns an SQL condition, with which each later statement checks that again.
+func checkSuitable(ctx context.Context, c *pgconn.PgConn, suitable pgconn.ValidateConnectFunc) (writable string, err error) {
+	row, err := queryRow(ctx, c, "SELECT "+thisDatabase+" WHERE true"+sessionIsWritable+fmt.Sprintf(catalogIsWritable, thisDatabase))
+	switch {
+	case len(row) > 0:
+		return sessionIsWritable + fmt.Sprintf(catalogIsWritable, "'"+string(row[0])+"'::oid"), suitable(ctx, c)
+	case err == nil:
+		row, err = queryRow(ctx, c, "SELECT 1 WHERE true"+sessionIsWritable+clientOverrides)
+	case isCode(err, "42501"): // the catalog is hidden
+		row, err = queryRow(ctx, c, "SELECT 1 WHERE true"+sessionIsWritable)
 	}
-	return nil
+	switch {
+	case len(row) > 0:
+		return sessionIsWritable, suitable(ctx, c)
+	case err != nil && !isCode(err, "42501"):
+		return "", err
+	}
+	if _, err := queryRow(ctx, c, "BEGIN READ ONLY; SET LOCAL default_transaction_read_only = on"); err != nil {
+		return "", err
+	}
+	refused := suitable(ctx, c)
+	_, err = queryRow(ctx, c, "ROLLBACK")
+	return "", cmp.Or(refused, err)
 }
 
 // switchoverLoop runs until Close. It opens no connection while the store has no session.
@@ -54,15 +75,15 @@ func (st *store) switchoverLoop() {
 			return
 		}
 		st.standby.closeIfIdle(probeInterval)
-		if len(st.pool.all()) == 0 {
-			st.resolver.refresh(st.life)
-		} else {
+		if len(st.pool.all()) > 0 {
 			st.probe()
 		}
 	}
 }
 
-// probe connects as a new process would. A failure proves nothing about the sessions.
+// probe connects as a new process would, and ends the sessions if that leads to another server.
+// A new address alone proves nothing, since one server may have many. But if the name has moved
+// to a server that refuses to say which it is, others may get the same locks there.
 func (st *store) probe() {
 	sessions := st.pool.all()
 	var server string
@@ -73,6 +94,8 @@ func (st *store) probe() {
 	if err == nil {
 		stopUnlessOn(server, sessions)
 		closeConn(conn)
+	} else if isOutOfConnections(err) || errclass.PermanentInPostgres(err) {
+		stopUnlessOn("", slices.DeleteFunc(sessions, func(s *session) bool { return !dialer.Moved(s.conn.Conn) }))
 	}
 }
 

@@ -9,9 +9,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 func openURL(t testing.TB, url string, opts ...lock.SetupOption) lock.Locker {
@@ -90,6 +93,42 @@ func TestReadOnlyServerGrantsNoLocks(t *testing.T) {
 	}
 }
 
+// A pooler hands out sessions from before the change, which still call themselves writable.
+func TestSwitchover_PooledSessionPredatesReadOnly(t *testing.T) {
+	t.Parallel()
+	old, current := own(t), own(t)
+	admin := poolOf(t, old.URL())
+	must(t, admin.Ping(t.Context()))
+	var hosts []string
+	for _, s := range []*testserver.Postgres{old, current} {
+		u, err := driver.ParseURL(testserver.NeedPgBouncer(t, s, "session").URL())
+		must(t, err)
+		hosts = append(hosts, u.Hosts...)
+	}
+	url := "postgres://postgres@" + strings.Join(hosts, ",") + "/postgres?sslmode=disable&target_session_attrs=read-write"
+	running := openURL(t, url)
+	_, err := running.TryAcquire(t.Context(), "held")
+	must(t, err)
+	_, err = openURL(t, current.URL()).TryAcquire(t.Context(), "n")
+	must(t, err)
+
+	execAll(t, admin, "ALTER DATABASE postgres SET default_transaction_read_only = on")
+	for _, l := range []lock.Locker{running, openURL(t, url)} {
+		within(t, 20*time.Second, "the Locker asks the new server", func() bool {
+			_, err := l.TryAcquire(t.Context(), "n")
+			if err == nil {
+				t.Fatal("two have the lock")
+			}
+			return errors.Is(err, lock.ErrHeld)
+		})
+	}
+
+	execAll(t, admin, "ALTER ROLE postgres SET default_transaction_read_only = off")
+	if _, err := openURL(t, url).TryAcquire(t.Context(), "n"); err != nil {
+		t.Errorf("a role that may still write did not use the first server: %v", err)
+	}
+}
+
 // Advisory locks need no write access, and with one server there is nowhere else to go.
 func TestSingleReadOnlyServerKeepsLocks(t *testing.T) {
 	t.Parallel()
@@ -109,6 +148,7 @@ func TestLockerFollowsAHostName_Long(t *testing.T) {
 	var addr atomic.Value
 	addr.Store(old.Addr())
 	l := lockerWith(t, old.URL(), func(c *pgxpool.Config) {
+		c.ConnConfig.Host = "db.test"
 		c.ConnConfig.LookupFunc = func(context.Context, string) ([]string, error) { return []string{addr.Load().(string)}, nil }
 	})
 	held, err := l.Acquire(t.Context(), "held")
@@ -122,11 +162,64 @@ func TestLockerFollowsAHostName_Long(t *testing.T) {
 	}
 }
 
+func TestProbe_NameChanges(t *testing.T) {
+	t.Parallel()
+	for what, c := range map[string]struct {
+		login string // at a second server, if not empty
+		fails bool
+		kept  bool
+	}{
+		"the nameserver fails":          {fails: true, kept: true},
+		"another address of the server": {kept: true},
+		"another server":                {login: "LOGIN"},
+		"another server that is full":   {login: "LOGIN CONNECTION LIMIT 0"},
+	} {
+		t.Run(what, func(t *testing.T) {
+			s := own(t)
+			execAll(t, poolOf(t, s.URL()), "CREATE ROLE app LOGIN")
+			proxy, _ := via(t, s)
+			target := proxy.Addr()
+			if c.login != "" {
+				other := own(t)
+				execAll(t, poolOf(t, other.URL()), "CREATE ROLE app "+c.login)
+				target = other.Addr()
+			}
+			config, err := pgconn.ParseConfig("postgres://app@db.test/postgres?sslmode=disable")
+			must(t, err)
+			var changed atomic.Bool
+			config.LookupFunc = func(context.Context, string) ([]string, error) {
+				if !changed.Load() {
+					return []string{s.Addr()}, nil
+				} else if c.fails {
+					return nil, errors.New("SERVFAIL")
+				}
+				return []string{target}, nil
+			}
+			st, err := newStore(t.Context(), Options{}, func(context.Context) (*pgconn.Config, error) { return config.Copy(), nil })
+			must(t, err)
+			l, err := lock.New(st)
+			must(t, err)
+			t.Cleanup(func() { _ = l.Close() })
+			h, err := l.TryAcquire(t.Context(), "n")
+			must(t, err)
+			changed.Store(true)
+			if st.probe(); (h.Err() == nil) != c.kept {
+				t.Errorf("the lock: %v, want it kept: %v", h.Err(), c.kept)
+			}
+			if c.kept { // another TTL needs a new connection
+				_, err = l.TryAcquire(t.Context(), "other", lock.TTL(time.Minute))
+				must(t, err)
+			}
+		})
+	}
+}
+
 // With a dead first nameserver, each lookup takes longer than a TryAcquire may.
 func TestSlowLookups_Long(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	l := lockerWith(t, s.URL(), func(c *pgxpool.Config) {
+		c.ConnConfig.Host = "db.test"
 		c.ConnConfig.LookupFunc = func(ctx context.Context, _ string) ([]string, error) {
 			select {
 			case <-time.After(5100 * time.Millisecond):
@@ -136,7 +229,6 @@ func TestSlowLookups_Long(t *testing.T) {
 			}
 		}
 	})
-	time.Sleep(31 * time.Second) // the answer that New got is too old now
 	h, err := l.TryAcquire(t.Context(), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))

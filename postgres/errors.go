@@ -9,7 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 var (
@@ -26,64 +28,40 @@ var (
 	errUnanswered = fmt.Errorf("%w: request still in flight", driver.ErrUnavailable)
 )
 
-// transientCodes has the classes and codes of temporary errors: the server starts, ends, lacks
-// resources, or was asked to stop. While a backup is restored, a database may take no
-// connections (55000), or have another name (3D000). Supabase's pooler says XX000 when it is
-// full.
-var transientCodes = []string{"08", "53", "57", "58", "55000", "55P03", "40", "25006", "3D000", "XX000"}
-
-// classifyError wraps an error, with ErrUnavailable if it may be temporary. Like pgx's errors it
-// shows no password.
-func classifyError(err error) error {
-	if err == nil || errors.Is(err, driver.ErrUnavailable) || errors.Is(err, driver.ErrUnsupported) || errors.Is(err, driver.ErrInvalid) {
-		return err
-	}
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		for _, code := range transientCodes {
-			if strings.HasPrefix(pg.Code, code) {
-				return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-			}
-		}
-		return err
-	}
-	return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-}
+// classifyError gives an error its class. Like pgx's errors it shows no password.
+func classifyError(err error) error { return errclass.Classify(err, errclass.PermanentInPostgres) }
 
 // isCode reports whether err is a server's error, from any driver, with one of the SQLSTATEs.
-func isCode(err error, codes ...string) bool {
-	pg, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err)
-	return ok && slices.Contains(codes, pg.SQLState())
-}
+func isCode(err error, codes ...string) bool { return slices.Contains(codes, errclass.SQLState(err)) }
 
 // isOutOfConnections reports whether the server or PgBouncer has reached its limit of clients.
 func isOutOfConnections(err error) bool {
 	return isCode(err, "53300") || isCode(err, "08P01") && strings.Contains(err.Error(), "max_client_conn")
 }
 
-// classifyConnectError adds advice to the error of a refused connection. It wraps
-// driver.ErrUnavailable only if the error may be temporary.
+// classifyConnectError adds advice and a class to the error of a refused connection.
 func classifyConnectError(ctx context.Context, err error) error {
-	var pg *pgconn.PgError
+	pg, _ := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case errors.As(err, &pg) && pg.Code == "28P01":
-		return fmt.Errorf("wrong user or password: %w", pg)
-	case errors.As(err, &pg) && strings.HasPrefix(pg.Code, "28"):
-		return fmt.Errorf("login refused: %w", pg)
-	case errors.As(err, &pg) && pg.Code == "42501":
-		return fmt.Errorf("missing privilege (GRANT it to the user): %w", pg)
-	case errors.As(err, &pg) && pg.Severity == "FATAL" && isCode(pg, "42704", "42601", "22023", "55P02"):
-		return fmt.Errorf("the server rejects a connection setting: %w", pg)
-	case errors.As(err, &pg) && isUnusable(pg):
-		return fmt.Errorf("%w: the server or its proxy lacks a PostgreSQL feature: %w", driver.ErrUnsupported, pg)
-	case errors.As(err, &pg):
-		return classifyError(pg)
-	case ctx.Err() != nil:
-		return fmt.Errorf("%w: %w: %w", driver.ErrUnavailable, ctx.Err(), errTimeout)
+	case pg == nil && ctx.Err() != nil:
+		err = fmt.Errorf("%w: %w", ctx.Err(), errTimeout)
+	case pg == nil:
+	case isLoginFailure(pg):
+		err = fmt.Errorf("wrong user or password: %w", pg)
+	case strings.HasPrefix(pg.Code, "28"):
+		err = fmt.Errorf("login refused: %w", pg)
+	case pg.Code == "42501":
+		err = fmt.Errorf("missing privilege (GRANT it to the user): %w", pg)
+	case isBadSetting(pg):
+		err = fmt.Errorf("the server rejects a connection setting: %w", pg)
+	default:
+		err = pg
 	}
 	return classifyError(err)
+}
+
+func isBadSetting(pg *pgconn.PgError) bool {
+	return pg.Severity == "FATAL" && isCode(pg, "42704", "42601", "22023", "55P02")
 }
 
 // classifyOpenError makes errors permanent that only an open Locker should retry.
@@ -93,12 +71,16 @@ func classifyOpenError(err error) error {
 	switch {
 	case errors.Is(err, errReplica):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, errReplica)
-	case pg == nil:
+	case pg == nil, errors.Is(err, lock.ErrRefused):
 		return err
+	case isBadSetting(pg):
+		return fmt.Errorf("the server rejects a connection setting: %w", pg)
+	case isUnusable(pg):
+		return fmt.Errorf("%w: the server or its proxy lacks a PostgreSQL feature: %w", driver.ErrUnsupported, pg)
+	case strings.HasPrefix(pg.Code, "42"), strings.HasPrefix(pg.Code, "22"): // it does not understand our statements
+		return pg
 	case pg.Code == "3D000", fromPooler("not found"), fromPooler("no such"):
 		return fmt.Errorf("no such database or user: %w", pg)
-	case isLoginFailure(pg):
-		return fmt.Errorf("wrong user or password: %w", pg)
 	case fromPooler("startup parameter"):
 		return fmt.Errorf("the pooler rejects a connection setting (remove it, or add it to ignore_startup_parameters): %w", pg)
 	}

@@ -21,7 +21,6 @@ type session struct {
 	caps        capabilities
 	pid         string // the server's process id
 	server      string // see serverID
-	writable    string // an SQL condition, or empty: see requireWritable
 	maxQuota    int    // the largest quota that it keeps for longer than quotaMaxAge
 	database    string // the database's oid
 	timeline    string // of the WAL, in hexadecimal

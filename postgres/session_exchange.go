@@ -166,7 +166,7 @@ func (s *session) prepare(st *statement) {
 	}
 	sql := st.sql
 	if strings.HasSuffix(sql, sessionGuard) {
-		sql += s.writable
+		sql += s.conn.writable
 	}
 	if s.caps.verifyLSN {
 		sql = strings.Replace(sql, emitLSN, emitVerifiedLSN, 1)
@@ -273,8 +273,8 @@ func (s *session) finish(err error) error {
 	x := &s.x
 	if err == nil && (x.err == nil && x.guarded && len(x.rows) == 0 || isCode(x.err, "26000")) { // another client's session does not know our statements
 		err = errPooler
-		s.st.poolerVerified.Store(false)      // the pooler's mode has changed
-		if s.writable != "" && x.err == nil { // more likely; the next session checks the pooler
+		s.st.poolerVerified.Store(false)           // the pooler's mode has changed
+		if s.conn.writable != "" && x.err == nil { // more likely; the next session checks the pooler
 			err = errReadOnly
 		}
 	}

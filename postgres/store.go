@@ -23,7 +23,7 @@ type store struct {
 	pool           sessionPool
 	waiters        waiters
 	slots          slot.Numbered
-	resolver       resolver
+	dialer         *sessionDialer
 	standby        standby
 	poolerVerified atomic.Bool     // the pooler, if there is one, was found to keep a session for each client
 	noPLpgSQL      atomic.Bool     // waiters cannot use PL/pgSQL, so their timeouts are in the server's log
@@ -41,18 +41,18 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	st := &store{o: o, config: config}
+	st := &store{o: o, config: config, dialer: newSessionDialer()}
 	st.life, st.endLife = context.WithCancel(context.Background())
 	st.pool = sessionPool{
 		st: st, permits: make(chan struct{}, max(cmp.Or(o.MaxWaiters, defaultMaxWaiters), 0)),
 		dials: make(map[time.Duration]*pendingDial), entering: make(map[time.Duration]int),
 	}
 	st.waiters = waiters{active: make(map[request]*waiter), polls: make(map[time.Duration]*poll)}
-	st.resolver.answers = make(map[string]dnsAnswer)
 	st.standby.st = st
 	s, err := st.connect(ctx, maxTTL)
 	if err != nil {
 		st.endLife()
+		st.dialer.shared.Close()
 		return nil, classifyOpenError(err)
 	}
 	st.caps, st.opened = s.caps, true
@@ -119,5 +119,6 @@ func (st *store) Close() error {
 	st.pool.close()
 	st.bg.Close()
 	st.standby.closeIfIdle(0)
+	st.dialer.shared.Close()
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
 )
 
 const (
@@ -70,11 +71,11 @@ func (st *store) observeServer(server, timeline string) {
 	}
 	ctx, cancel := context.WithTimeout(st.life, time.Second)
 	defer cancel()
-	_, _ = interruptible(ctx, func() (struct{}, error) {
+	_ = await.Err(ctx, func() error {
 		st.o.Logger.Warn("lock: Postgres timeline changed (failover): if commits may have been lost, raise token_base above the highest token that the storage has seen",
 			"was", was, "is", timeline)
-		return struct{}{}, nil
-	}, nil)
+		return nil
+	})
 }
 
 // latestServer returns the serverID that the newest session saw.
