@@ -16,6 +16,7 @@ type claimState struct {
 	shared   bool
 	owner    string
 	fenced   bool
+	place    bool // it is the queue's lock of a waiter that polls, so its loss harms nobody
 	waited   bool // a waiter got it, so others are likely to be queued
 	lost     func(error)
 

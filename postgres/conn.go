@@ -23,7 +23,7 @@ const requestTimeout = 5 * time.Second
 func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, error) {
 	older := st.pool.all()
 	s, err := st.dialSession(ctx, ttl, "")
-	if err == nil && s.pooled() {
+	if err == nil && s.pooled {
 		s, err = st.configurePooled(ctx, s)
 	}
 	if err != nil {
@@ -38,6 +38,9 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 	if st.caps.idleTimeout && !s.caps.idleTimeout || s.caps.fencing < st.caps.fencing {
 		_ = s.conn.Close()
 		return nil, fmt.Errorf("%w: the server's guarantees are weaker than at Open: check idle_session_timeout, fsync and access to the WAL functions", driver.ErrUnsupported)
+	}
+	if st.opened {
+		st.pool.measureRoom(ctx, s.pg, s.pooled)
 	}
 	hijacked, err := s.pg.Hijack() // pgconn closes a connection whose statement is interrupted
 	if err != nil {
@@ -66,7 +69,7 @@ func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string
 	_, err := st.dial(ctx, dialOptions{ttl: ttl, only: only, onConn: func(w *conn) { s.conn = w }, validate: func(ctx context.Context, c *pgconn.PgConn) error {
 		s.pg = c
 		refused = s.handshake(ctx)
-		if refused == nil && !s.pooled() {
+		if refused == nil && !s.pooled {
 			refused = s.configure(ctx)
 		}
 		return refused

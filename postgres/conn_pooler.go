@@ -23,12 +23,6 @@ const sessionGuard = " WHERE current_setting('" + markSetting + "', true) = $1"
 // backendID identifies a server process: by its id, which may be reused, and its start time.
 const backendID = "pid || ' ' || extract(epoch FROM backend_start)"
 
-// pooled reports whether there is a pooler: it does not tell its clients the server's real
-// process id.
-func (s *session) pooled() bool {
-	return s.pid != strconv.FormatUint(uint64(s.pg.PID()), 10)
-}
-
 const (
 	// resetTimeout is how long a pooler and the server may take to free the locks of a
 	// client that has gone.

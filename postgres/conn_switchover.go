@@ -93,6 +93,7 @@ func (st *store) probe() {
 	}})
 	if err == nil {
 		stopUnlessOn(server, sessions)
+		st.pool.measureRoom(st.life, conn, slices.ContainsFunc(sessions, func(s *session) bool { return s.pooled }))
 		closeConn(conn)
 	} else if isOutOfConnections(err) || errclass.PermanentInPostgres(err) {
 		stopUnlessOn("", slices.DeleteFunc(sessions, func(s *session) bool { return !dialer.Moved(s.conn.Conn) }))

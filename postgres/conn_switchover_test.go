@@ -112,7 +112,14 @@ func TestSwitchover_PooledSessionPredatesReadOnly(t *testing.T) {
 	_, err = openURL(t, current.URL()).TryAcquire(t.Context(), "n")
 	must(t, err)
 
-	execAll(t, admin, "ALTER DATABASE postgres SET default_transaction_read_only = on")
+	execAll(t, admin, "ALTER ROLE postgres SET default_transaction_read_only = off", "ALTER DATABASE postgres SET default_transaction_read_only = on")
+	for _, l := range []lock.Locker{running, openURL(t, url)} { // the role may still write
+		h, err := l.TryAcquire(t.Context(), "n")
+		must(t, err)
+		must(t, h.Release(t.Context()))
+	}
+
+	execAll(t, admin, "ALTER ROLE postgres RESET default_transaction_read_only")
 	for _, l := range []lock.Locker{running, openURL(t, url)} {
 		within(t, 20*time.Second, "the Locker asks the new server", func() bool {
 			_, err := l.TryAcquire(t.Context(), "n")
@@ -121,11 +128,6 @@ func TestSwitchover_PooledSessionPredatesReadOnly(t *testing.T) {
 			}
 			return errors.Is(err, lock.ErrHeld)
 		})
-	}
-
-	execAll(t, admin, "ALTER ROLE postgres SET default_transaction_read_only = off")
-	if _, err := openURL(t, url).TryAcquire(t.Context(), "n"); err != nil {
-		t.Errorf("a role that may still write did not use the first server: %v", err)
 	}
 }
 

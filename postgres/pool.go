@@ -40,11 +40,10 @@ type poolEntry struct {
 }
 
 // sessionPool owns all sessions of a store. For each TTL at most one shared session takes
-// new locks. Every session with another role occupies one of the permits. An unused session
-// can take any role, so a process that only waits for one name has one connection.
+// new locks. An unused session can take any role, so a process that only waits for one name
+// has one connection.
 type sessionPool struct {
-	st      *store
-	permits chan struct{} // a semaphore of size MaxWaiters
+	st *store
 
 	mu       sync.Mutex // is locked before session.mu
 	sessions []*session
@@ -53,6 +52,10 @@ type sessionPool struct {
 	failed   driver.Instant                 // when a dial last failed
 	changed  chan struct{}                  // closed when a session becomes available or a dial ends; nil if nobody listens
 	closed   bool
+
+	limit     int            // of the sessions that are not shared: see pool_limit.go
+	crowded   bool           // waiters open no connections
+	contended driver.Instant // when a call last found all sessions blocked by waiters
 }
 
 // pendingDial is a session that is being opened. It outlives the caller that needed it:
@@ -77,7 +80,7 @@ func (p *sessionPool) readyLocked(ttl time.Duration) *session {
 		}
 	}
 	if best != nil {
-		p.makeShared(best)
+		best.role = roleShared
 		best.users++
 	}
 	return best
@@ -93,13 +96,6 @@ func (p *sessionPool) available(s *session, ttl time.Duration) bool {
 		p.drain(s)
 	}
 	return !s.draining
-}
-
-func (p *sessionPool) makeShared(s *session) {
-	if s.role != roleShared {
-		s.role = roleShared
-		<-p.permits
-	}
 }
 
 func (p *sessionPool) drain(s *session) {
@@ -124,10 +120,14 @@ func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, e
 		if s := p.readyLocked(ttl); s != nil {
 			return s, nil
 		}
+		blocked := slices.ContainsFunc(p.sessions, func(s *session) bool { return s.ttl == ttl && s.role == roleWaiting })
+		if blocked {
+			p.contended = driver.Now()
+		}
 		var err error
 		if d == nil || d.err == nil {
 			d, err = p.dial(ttl)
-		} else if !isOutOfConnections(d.err) || !slices.ContainsFunc(p.sessions, func(s *session) bool { return s.ttl == ttl && s.role == roleWaiting }) {
+		} else if !isOutOfConnections(d.err) || !blocked {
 			err = d.err
 		}
 		if err != nil {
@@ -147,45 +147,7 @@ func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, e
 	}
 }
 
-// dedicate returns an unused session for a waiter, which passes its permit on to the session.
-// If there is none, it returns a channel that is closed when another call is worthwhile.
-func (p *sessionPool) dedicate(ttl time.Duration) (*session, <-chan struct{}) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var unused *session
-	available := 0
-	for _, s := range p.sessions {
-		if p.available(s, ttl) {
-			if available++; s.users == 0 && unused == nil {
-				unused = s
-			}
-		}
-	}
-	scarce := p.isScarce(ttl)
-	if unused != nil && (available > 1 || !scarce && p.entering[ttl] == 0) {
-		unused.role, unused.users = roleWaiting, 1
-		return unused, nil
-	}
-	if !scarce {
-		_, _ = p.dial(ttl) // without a session the waiter polls, and that meets the same error
-	}
-	return nil, p.nextChange()
-}
-
-// isScarce reports whether new connections fail or hang.
-func (p *sessionPool) isScarce(ttl time.Duration) bool {
-	d := p.dials[ttl]
-	return isRecent(p.failed, dialBackoff) || d != nil && !isRecent(d.began, slowDial)
-}
-
 func isRecent(t driver.Instant, d time.Duration) bool { return !t.IsZero() && driver.Now().Sub(t) < d }
-
-// isNeeded reports whether a waiter must give up its session, because other calls get none.
-func (p *sessionPool) isNeeded(ttl time.Duration) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.entering[ttl] > 0 && p.isScarce(ttl)
-}
 
 // dial starts to open a session, unless that is under way.
 func (p *sessionPool) dial(ttl time.Duration) (*pendingDial, error) {
@@ -279,7 +241,7 @@ func (p *sessionPool) leave(s *session) {
 		return
 	}
 	s.idleSince = driver.Now()
-	p.makeShared(s)
+	s.role = roleShared
 	p.notify()
 	if s.draining {
 		p.drain(s)
@@ -320,7 +282,11 @@ func (p *sessionPool) holderOf(key int64) localHolder {
 func (p *sessionPool) expire(s *session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s.users > 0 || s.draining || s.idleSince.IsZero() || isRecent(s.idleSince, maxSpareIdle) {
+	least := maxSpareIdle
+	if p.limit == 0 {
+		least = 2 * maxPause // until then a waiter would take its end for a broken connection
+	}
+	if s.users > 0 || s.draining || s.idleSince.IsZero() || isRecent(s.idleSince, least) {
 		return
 	}
 	spare := slices.ContainsFunc(p.sessions, func(other *session) bool { return other != s && other.ttl == s.ttl && !other.draining })

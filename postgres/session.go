@@ -19,7 +19,7 @@ type session struct {
 	st          *store
 	ttl         time.Duration
 	caps        capabilities
-	pid         string // the server's process id
+	pooled      bool   // a pooler is in between
 	server      string // see serverID
 	maxQuota    int    // the largest quota that it keeps for longer than quotaMaxAge
 	database    string // the database's oid
@@ -48,7 +48,7 @@ type session struct {
 	quota        int                   // how many locks it may take before it checks the server's lock table again
 	quotaChecked driver.Instant        // when it last checked that
 	locks        map[int64]*claimState // the locks that it has or has asked for, by number: the server would grant them again. Readers of one lock are a chain
-	lockCount    int                   // the number of claims in locks
+	lockCount    int                   // the number of claims in locks, without places
 	cause        error                 // why it ended; nil while it lives
 	locksFreed   bool                  // the server has freed all its locks
 	ended        driver.Instant
@@ -169,7 +169,7 @@ func (s *session) hasLocks() bool {
 	defer s.mu.Unlock()
 	for _, cs := range s.locks {
 		for ; cs != nil; cs = cs.nextReader {
-			if cs.held && !cs.abandoned {
+			if cs.held && !cs.abandoned && !cs.place {
 				return true
 			}
 		}
@@ -190,7 +190,9 @@ func (s *session) addLock(cs *claimState) {
 		s.quota--
 	}
 	s.locks[cs.key] = cs
-	s.lockCount++
+	if !cs.place {
+		s.lockCount++
+	}
 }
 
 // removeLock records that the session does not have a lock. s.mu is held.
@@ -201,7 +203,9 @@ func (s *session) removeLock(cs *claimState) {
 		if *at != cs {
 			continue
 		}
-		s.lockCount--
+		if !cs.place {
+			s.lockCount--
+		}
 		if *at = cs.nextReader; first != nil {
 			s.locks[cs.key] = first
 		} else {

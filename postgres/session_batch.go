@@ -130,7 +130,7 @@ func (s *session) planBatch(claims []*driver.Claim, full error) bool {
 	if s.cause != nil { // keepAliveLoop has ended it since enter
 		return false
 	}
-	s.alone = true
+	locks := 0
 	for _, op := range [...]driver.Op{driver.Free, driver.Take} { // in the order of the statement
 		for _, c := range claims {
 			if c.Op != op {
@@ -145,6 +145,8 @@ func (s *session) planBatch(claims []*driver.Claim, full error) bool {
 			case c.Op == driver.Take && other != nil && !joined: // the server would grant it to the session again
 				cs.holder = other.owner
 				continue
+			case c.Op == driver.Take && cs.queueKey != cs.key && s.locks[cs.queueKey] != nil: // and the queue's lock too
+				continue
 			case c.Op == driver.Take && full != nil:
 				cs.err = full
 				continue
@@ -155,10 +157,12 @@ func (s *session) planBatch(claims []*driver.Claim, full error) bool {
 				cs.planAcquire(joined)
 				s.addLock(cs)
 			}
-			states = append(states, cs)
+			if states = append(states, cs); !cs.place {
+				locks++
+			}
 		}
 	}
-	s.alone = s.lockCount <= len(states)
+	s.alone = s.lockCount <= locks
 	s.x.claims = states
 	return len(states) > 0
 }

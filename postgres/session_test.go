@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -203,7 +204,11 @@ func TestNothingIsLeftOfASessionThatEnded(t *testing.T) {
 	p.Cut()
 	p.SetMode(faultproxy.Pass)
 	within(t, 15*time.Second, "the request is forgotten", func() bool { return asked.Free(t.Context()) == nil })
-	within(t, 15*time.Second, "the waiter's session makes room", func() bool { return len(st.pool.permits) == 0 })
+	within(t, 15*time.Second, "the waiter's session makes room", func() bool {
+		st.pool.mu.Lock()
+		defer st.pool.mu.Unlock()
+		return !slices.ContainsFunc(st.pool.sessions, func(s *session) bool { return s.role != roleShared })
+	})
 }
 
 // Others may give their sessions any name.

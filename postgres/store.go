@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -44,10 +43,10 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	st := &store{o: o, config: config, dialer: newSessionDialer()}
 	st.life, st.endLife = context.WithCancel(context.Background())
 	st.pool = sessionPool{
-		st: st, permits: make(chan struct{}, max(cmp.Or(o.MaxWaiters, defaultMaxWaiters), 0)),
+		st: st, limit: max(o.MaxWaiters, 0),
 		dials: make(map[time.Duration]*pendingDial), entering: make(map[time.Duration]int),
 	}
-	st.waiters = waiters{active: make(map[request]*waiter), polls: make(map[time.Duration]*poll)}
+	st.waiters = waiters{active: make(map[request]*waiter), rounds: make(map[roundKey]*round)}
 	st.standby.st = st
 	s, err := st.connect(ctx, maxTTL)
 	if err != nil {

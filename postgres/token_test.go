@@ -185,7 +185,7 @@ func TestCrowdedWaiterGetsNoUnsafeToken(t *testing.T) {
 	w := &waiter{request: st.requestOf(&c.Claim), st: st, done: make(chan struct{})}
 	mine := &ticket{w: w, claim: c.Claim}
 	w.tickets, c.Data = []*ticket{mine}, mine
-	w.waitOnSharedConn(holderHistory{})
+	(&poller{waiter: w, seen: new(holderHistory)}).borrow()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	st.Wait(ctx, &c.Claim)

@@ -157,6 +157,7 @@ func waitInTx(ctx context.Context, tx txConn, key int64, name string, first bool
 				return err
 			}
 			seen.update(parseLockTable(rows), key, behind)
+			first = first || seen.isStalled()
 		}
 	}
 }

@@ -17,7 +17,10 @@ func init() { driver.Register(open, "postgres", "postgresql") }
 
 // open returns the store of a URL: see the package comment.
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o := Options{Prefix: readPrefix(u), MaxWaiters: cmp.Or(u.Int("lock_max_waiters", defaultMaxWaiters, 0, 10_000), -1)}
+	o := Options{Prefix: readPrefix(u)}
+	if n := u.Int("lock_max_waiters", -1, 0, 10_000); n >= 0 {
+		o.MaxWaiters = cmp.Or(n, -1)
+	}
 	settings := pgurl.Read(u)
 	if err := o.check(); err != nil {
 		u.Mistake("%s", strings.TrimPrefix(err.Error(), lock.ErrInvalid.Error()+": "))

@@ -24,15 +24,13 @@ type request struct {
 
 // waiters is the state that the waiters of a store share.
 type waiters struct {
-	wanting atomic.Int32 // how many of them wait for a permit
-
 	mu        sync.Mutex // is locked before sessionPool.mu
 	active    map[request]*waiter
-	polls     map[time.Duration]*poll // the next one for each TTL
-	passedKey int64                   // the last lock that was released while others were queued
-	passed    driver.Instant          // when that was
-	quick     driver.Instant          // when a wait last ended in a quick hand-off
-	borrowed  driver.Instant          // when a waiter last blocked on a shared session
+	rounds    map[roundKey]*round // those that have not begun
+	passedKey int64               // the last lock that was released while others were queued
+	passed    driver.Instant      // when that was
+	quick     driver.Instant      // when a wait last ended in a quick hand-off
+	borrowed  driver.Instant      // when a waiter last blocked on a shared session
 }
 
 // waiter is a goroutine that waits for one lock on behalf of claims: one writer, or all
@@ -122,24 +120,29 @@ func (t *ticket) redeem(c *driver.Claim) bool {
 		c.Answer = driver.Answer{State: driver.Gone}
 		if w.tickets = slices.DeleteFunc(w.tickets, func(other *ticket) bool { return other == t }); len(w.tickets) == 0 {
 			c.Answer = driver.Answer{Err: errUnanswered} // until the waiter has left the queue
-			signal(w.vacated)
+			select {
+			case w.vacated <- struct{}{}:
+			default:
+			}
 		}
 	}
 	return w.finished
 }
 
-// signal sends on a buffered channel unless that would block, and reports whether it did.
-func signal(c chan<- struct{}) bool {
-	select {
-	case c <- struct{}{}:
-		return true
-	default:
-		return false
+func (ws *waiters) count() int {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.active)
+}
+
+func (w *waiter) recordLeft(state lockState) {
+	if state.held {
+		w.left.Store(int64(state.ttl))
 	}
 }
 
 func (w *waiter) run() {
-	defer w.finish(nil, "")
+	defer w.finish(nil)
 	seen := &holderHistory{began: driver.Now()}
 	w.awaitLocalHolder(seen)
 	for pollFirst := false; ; pollFirst = true {
@@ -179,14 +182,13 @@ func (w *waiter) isOver() bool {
 	return len(w.tickets) == 0 || w.st.life.Err() != nil
 }
 
-// finish ends the wait. With a session, it gives the claims the lock that the session has
-// got with the server's answer, and takes over the caller's use of the session. It does
-// nothing and returns false if no claim can have the lock.
-func (w *waiter) finish(s *session, answer string) bool {
+// finish ends the wait. Unless won is nil, the claims take over that lock and its use of the
+// session. It does nothing and returns false if no claim can have the lock.
+func (w *waiter) finish(won *claimState) bool {
 	ws := &w.st.waiters
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if w.finished || s != nil && !w.grant(s, answer) {
+	if w.finished || won != nil && !w.grant(won) {
 		return false
 	}
 	delete(ws.active, w.request)
@@ -195,10 +197,9 @@ func (w *waiter) finish(s *session, answer string) bool {
 	return true
 }
 
-func (w *waiter) grant(s *session, answer string) bool {
-	tickets := w.tickets
-	lsn, replicated, err := parseToken(answer)
-	if err != nil || len(tickets) == 0 {
+func (w *waiter) grant(won *claimState) bool {
+	s, tickets := won.s, w.tickets
+	if len(tickets) == 0 {
 		return false
 	}
 	if !w.shared {
@@ -211,9 +212,10 @@ func (w *waiter) grant(s *session, answer string) bool {
 	}
 	for _, t := range tickets {
 		t.hold = newClaimState(s, &t.claim)
-		t.hold.held, t.hold.waited, t.hold.token, t.hold.standby = true, true, lsn, replicated
+		t.hold.held, t.hold.waited, t.hold.token, t.hold.standby = true, true, won.token, won.standby
 		s.addLock(t.hold)
 	}
+	s.removeLock(won)
 	s.mu.Unlock()
 	w.st.pool.join(s, len(tickets)-1)
 	return true

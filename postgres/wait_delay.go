@@ -73,20 +73,51 @@ type holderHistory struct {
 	ended        driver.Instant // when one of their sessions was found to have ended
 	shared       bool           // they were readers
 	rivals       bool           // others block for the lock without taking the queue's lock
+
+	holder    int64          // the liveness key of the last known holder
+	overtaken int            // how often that has changed
+	handOff   driver.Instant // when it last changed, or the waiter became first in line
+	free      driver.Instant // since when the lock has always been seen free
 }
 
 // update records a new look at the lock. A writer that has got the lock since has observed
 // the lock delay itself. So has a reader that followed a writer, if it was queued before us.
 func (h *holderHistory) update(t lockTable, key int64, behind bool) lockState {
 	state := t.locks[key]
-	ended := slices.ContainsFunc(h.livenessKeys, func(livenessKey int64) bool { return !t.alive[livenessKey] })
 	// A session that is ending has lost its liveness key, but may still have the lock.
 	succeeded := len(state.livenessKeys) > 0 && (state.exclusive || behind && !h.shared)
-	if ended && !succeeded {
+	if h.anyEnded(t) && !succeeded {
 		h.ended = driver.Now()
+	}
+	if len(state.livenessKeys) > 0 && !slices.Contains(state.livenessKeys, h.holder) {
+		if h.holder != 0 {
+			h.overtaken, h.handOff = h.overtaken+1, driver.Now()
+		}
+		h.holder = state.livenessKeys[0]
+	}
+	if state.held {
+		h.free = driver.Instant{}
+	} else if h.free.IsZero() {
+		h.free = driver.Now()
 	}
 	h.looked, h.livenessKeys, h.shared, h.rivals = true, state.livenessKeys, !state.exclusive, state.awaited
 	return state
+}
+
+// anyEnded reports whether the session of one of the last holders has ended.
+func (h *holderHistory) anyEnded(t lockTable) bool {
+	return slices.ContainsFunc(h.livenessKeys, func(livenessKey int64) bool { return !t.alive[livenessKey] })
+}
+
+// isStalled reports whether the first in line leaves a free lock unused, so that others may pass it.
+// If it polls and was stopped, its session lasts for the whole TTL.
+func (h *holderHistory) isStalled() bool { return !h.free.IsZero() && !isRecent(h.free, waiterTimeout) }
+
+func (h *holderHistory) sinceHandOff() time.Duration {
+	if h.handOff.IsZero() {
+		return driver.Now().Sub(h.began)
+	}
+	return driver.Now().Sub(h.handOff)
 }
 
 // delay returns the rest of the lock delay.

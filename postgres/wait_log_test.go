@@ -3,8 +3,6 @@ package postgres
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,25 +11,28 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// A waiter writes one error into the server's log, however long it waits.
-func TestWaitersDoNotFillTheLog(t *testing.T) {
+func TestWait_LogsNoErrors(t *testing.T) {
 	t.Parallel()
 	s := own(t)
+	admin := poolOf(t, s.URL())
 	l, first, second := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	h, err := l.Acquire(t.Context(), "n")
-	must(t, err)
-	got := acquireInBackground(t, first, "n", lock.WithToken())
-	ctx, cancel := context.WithTimeout(t.Context(), 10*slice)
-	defer cancel()
-	if _, err := second.Acquire(ctx, "n"); !errors.Is(err, lock.ErrHeld) {
-		t.Errorf("the second waiter: %v, want %v", err, lock.ErrHeld)
+	for _, long := range []bool{false, true} { // after a quick hand-off, a waiter expects another
+		h, err := l.Acquire(t.Context(), "n")
+		must(t, err)
+		got := acquireInBackground(t, first, "n", lock.WithToken())
+		waitsFor(t, admin, "n", 2)
+		if long {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*slice)
+			defer cancel()
+			if _, err := second.Acquire(ctx, "n"); !errors.Is(err, lock.ErrHeld) {
+				t.Errorf("the second waiter: %v, want %v", err, lock.ErrHeld)
+			}
+		}
+		must(t, h.Release(t.Context()))
+		must(t, next(t, "the lock, once it is free", got).Release(t.Context()))
 	}
-	must(t, h.Release(t.Context()))
-	must(t, next(t, "the lock, once it is free", got).Release(t.Context()))
-	log, err := os.ReadFile(filepath.Join(filepath.Dir(s.Dir()), "postgres.log"))
-	must(t, err)
-	if n := strings.Count(string(log), "ERROR"); n > 2 {
-		t.Errorf("%d errors of two waiters in the server's log:\n%s", n, log)
+	if n := countInLog(t, s, "ERROR") + countInLog(t, s, "WARNING"); n > 0 {
+		t.Errorf("%d errors and warnings in the server's log", n)
 	}
 }
 

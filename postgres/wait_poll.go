@@ -5,169 +5,211 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
 )
 
+// A waiter without a session of its own takes the same two steps as one that blocks: the queue's
+// lock, and then the lock itself. It tries them on the shared session (wait_round.go).
 const (
-	// pollInterval is the pause between two polls of the waiters that have no session.
-	pollInterval = 200 * time.Millisecond
-	// pollBatching is the pause before a poll that a new waiter needs, so that others can join.
-	pollBatching = 10 * time.Millisecond
-	// borrowSlice is how long such a waiter may block on the shared session, and
-	// borrowInterval how often a Locker allows that.
+	// The pause between two tries is maxPause, halved until it is an eighth of the time since the
+	// last hand-off. It is at least minPause for the first in line, and behindPause for the others.
+	maxPause    = 200 * time.Millisecond
+	behindPause = maxPause / 8
+	minPause    = maxPause / 64
+	// maxPlaces is the number of waiters beyond which they queue only once they were overtaken.
+	// Each place takes an entry of the server's lock table.
+	maxPlaces = 64
+
+	// The server gives a lock to sessions that block for it, so beside those a try never succeeds.
+	// A waiter that is overtaken by them blocks too, on the shared session: for the queue's lock up
+	// to quickWait, and for the lock itself up to borrowSlice. A Locker does so once in borrowInterval,
+	// and until borrowFor after the last hand-off.
 	borrowSlice    = 50 * time.Millisecond
-	borrowInterval = 10 * borrowSlice
+	borrowInterval = 2 * quickWait
+	borrowFor      = time.Minute
 )
 
-// poll is one look at the server's lock table for all waiters of a TTL that have no session.
-type poll struct {
-	members map[*waiter]struct{} // under waiters.mu
-	urgent  chan struct{}
-	done    chan struct{} // closed when table or err is set
-	table   lockTable
-	err     error
+// poller is a waiter while it has no session of its own.
+type poller struct {
+	*waiter
+	seen    *holderHistory
+	place   *driver.Claim  // the queue's lock, if it is first in line
+	looked  driver.Instant // when it last saw the holder
+	blocked driver.Instant // since when it has always seen others block
+	hurry   bool           // the next try is due at once
 }
 
 // pollUntilSession returns a session for the waiter alone, and polls while there is none. It
 // returns nil if the wait is over or the claims should try to take the lock. With pollFirst
 // it leaves the sessions to others until it has polled once.
-func (w *waiter) pollUntilSession(seen *holderHistory, pollFirst bool) (s *session) {
-	pool, hasPermit := &w.st.pool, false
-	var p *poll
+func (w *waiter) pollUntilSession(seen *holderHistory, pollFirst bool) *session {
+	p := poller{waiter: w, seen: seen, hurry: true}
+	var r *round
+	var try *driver.Claim
 	defer func() {
-		w.leavePoll(p)
-		if hasPermit && s == nil {
-			<-pool.permits
+		if r != nil && !r.leave(w) && try != nil {
+			<-r.done
+			w.st.free(try)
 		}
+		p.leavePlace()
 	}()
 	for !w.isOver() {
-		var changed <-chan struct{}
-		var permits chan<- struct{}
-		if hasPermit = hasPermit || !pollFirst && signal(pool.permits); hasPermit {
-			if s, changed = pool.dedicate(w.ttl); s != nil {
+		var dialing <-chan struct{}
+		if p.place == nil && try == nil && !pollFirst {
+			var s *session
+			if s, dialing = w.st.pool.dedicate(w.ttl, w.st.waiters.count() == 1); s != nil {
 				return s
 			}
-		} else if !pollFirst {
-			permits = pool.permits
-			w.st.waiters.wanting.Add(1)
 		}
-		if p == nil {
-			p = w.joinPoll(!seen.looked)
+		if r == nil {
+			if dialing == nil {
+				try = p.nextTry()
+			}
+			r = w.joinRound(p.pause(), try, try == nil || !isRecent(p.looked, maxPause))
 		}
-		polled := false
 		select {
-		case permits <- struct{}{}:
-			hasPermit = true
-		case <-p.done:
-			polled = true
-		case <-changed:
-		case <-w.vacated:
-		case <-w.done:
-		}
-		if permits != nil {
-			w.st.waiters.wanting.Add(-1)
-		}
-		if polled {
-			if w.shouldTry(seen, p) {
+		case <-r.done:
+			last, tried := r, try
+			r, try, pollFirst, p.hurry = nil, nil, false, false
+			if p.handle(last, tried) {
 				return nil
 			}
-			p, pollFirst = nil, false
+		case <-dialing:
+		case <-w.vacated:
+		case <-w.done:
 		}
 	}
 	return nil
 }
 
-// shouldTry handles the result of a poll. After an error, the claims' own try reports it.
-func (w *waiter) shouldTry(seen *holderHistory, p *poll) bool {
-	again := seen.looked
-	state := seen.update(p.table, w.key, false) // after an error the table is empty: the holder may be cut off too
-	w.recordLeft(state)
+// nextTry returns a claim for the next step, or nil if the waiter should only look at the holder.
+func (p *poller) nextTry() *driver.Claim {
+	if p.place != nil && p.place.Data.(*claimState).s.err() != nil {
+		p.leavePlace()
+	}
 	switch {
-	case p.err != nil:
+	case p.place != nil, p.seen.isStalled():
+		if p.seen.delay() == 0 {
+			return internalClaim(&claimState{key: p.key, shared: p.shared, fenced: p.fenced})
+		}
+	case p.seen.overtaken > 0, p.st.waiters.count() <= maxPlaces:
+		return internalClaim(&claimState{key: queueKey(p.key), place: true})
+	}
+	return nil
+}
+
+// pause favours waiters that were overtaken: the next one to try gets a place that is free.
+func (p *poller) pause() time.Duration {
+	if p.hurry {
+		return minPause
+	}
+	pause, least := maxPause, minPause
+	if p.place == nil {
+		least = behindPause
+	}
+	for quiet := p.seen.sinceHandOff(); pause > least && pause > quiet/8; {
+		pause /= 2
+	}
+	if p.place == nil {
+		pause >>= min(p.seen.overtaken, 2)
+	}
+	return pause
+}
+
+// handle acts on the result of a round, and reports whether the wait is over. After an error,
+// the claims' own try reports it.
+func (p *poller) handle(r *round, try *driver.Claim) bool {
+	granted := try != nil && try.State == driver.Granted
+	switch {
+	case r.err != nil, try != nil && try.Err != nil:
+		p.st.free(try)
+		if r.err != nil {
+			p.seen.update(lockTable{}, p.key, false) // the holder may be cut off too
+		}
 		select {
-		case <-time.After(max(seen.delay(), pollInterval)):
-		case <-w.st.life.Done():
+		case <-time.After(max(p.seen.delay(), maxPause)):
+		case <-p.st.life.Done():
 		}
 		return true
-	case seen.delay() > 0:
+	case granted && !try.Data.(*claimState).place:
+		return p.accept(try, r.table)
+	case granted:
+		p.place, p.hurry, p.seen.handOff = try, true, driver.Now()
+	}
+	if !r.looked {
 		return false
-	case !state.held || w.shared && !state.exclusive && !state.awaited:
+	}
+	state := p.seen.update(r.table, p.key, false)
+	p.looked = driver.Now()
+	p.recordLeft(state)
+	if try == nil && p.place == nil && p.seen.delay() == 0 && (!state.held || p.shared && !state.exclusive && !state.awaited) {
 		return true
-	case again && state.awaited:
-		w.waitOnSharedConn(*seen)
+	}
+	if p.isShutOut(state.awaited, r.table.locks[queueKey(p.key)].awaited) {
+		p.borrow()
 	}
 	return false
 }
 
-func (w *waiter) recordLeft(state lockState) {
-	if state.held {
-		w.left.Store(int64(state.ttl))
+// accept passes a lock on to the claims, unless the lock delay applies.
+func (p *poller) accept(won *driver.Claim, table lockTable) bool {
+	if p.seen.anyEnded(table) {
+		p.seen.update(lockTable{}, p.key, false)
+		p.st.free(won)
+		return false
+	}
+	p.leavePlace()
+	if !p.finish(won.Data.(*claimState)) {
+		p.st.free(won)
+	}
+	return true
+}
+
+func (p *poller) leavePlace() {
+	p.st.free(p.place)
+	p.place = nil
+}
+
+// isShutOut reports whether the waiter cannot get its turn by tries. A block that is over within
+// one slice does not count, or waiters that borrow would make each other borrow.
+func (p *poller) isShutOut(lockAwaited, queueAwaited bool) bool {
+	switch {
+	case !lockAwaited && (!queueAwaited || p.place != nil):
+		p.blocked = driver.Instant{}
+		return false
+	case p.blocked.IsZero():
+		p.blocked = driver.Now()
+	}
+	return !isRecent(p.blocked, quickWait+borrowSlice) && (p.place != nil || p.seen.overtaken > 1 && p.seen.sinceHandOff() < borrowFor)
+}
+
+// borrow blocks on the shared session for a moment. It may get the lock, or the first place.
+func (p *poller) borrow() {
+	if !p.st.waiters.mayBorrow() {
+		return
+	}
+	s := p.st.pool.ready(p.ttl)
+	if s == nil {
+		return
+	}
+	p.leavePlace()
+	seen := *p.seen
+	a := &attempt{waiter: p.waiter, s: s, seen: &seen, borrowed: true}
+	// Neither the waiter nor Close may wait for a silent session.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.st.life), 2*borrowInterval)
+	defer cancel()
+	place, err := await.Call(ctx, func() (*driver.Claim, error) { a.run(); return a.place, nil }, p.st.free)
+	if err == nil {
+		*p.seen, p.place, p.hurry = seen, place, true
 	}
 }
 
-// waitOnSharedConn blocks on the shared session for a moment: a lock that others block for all the time
-// is never seen free. Polling goes on meanwhile, since the session may not answer.
-func (w *waiter) waitOnSharedConn(seen holderHistory) {
-	ws := &w.st.waiters
+func (ws *waiters) mayBorrow() bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if isRecent(ws.borrowed, borrowInterval) {
-		return
+		return false
 	}
-	if s := w.st.pool.ready(w.ttl); s != nil {
-		ws.borrowed = driver.Now()
-		a := &attempt{waiter: w, s: s, seen: &seen, borrowed: true}
-		go a.run() // Close must not wait for a silent session that it leaves open
-	}
-}
-
-func (w *waiter) joinPoll(urgent bool) *poll {
-	ws := &w.st.waiters
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	p := ws.polls[w.ttl]
-	if p == nil {
-		p = &poll{members: make(map[*waiter]struct{}), urgent: make(chan struct{}, 1), done: make(chan struct{})}
-		ws.polls[w.ttl] = p
-		w.st.bg.Go(func() { p.run(w.st, w.ttl) })
-	}
-	p.members[w] = struct{}{}
-	if urgent {
-		signal(p.urgent)
-	}
-	return p
-}
-
-func (w *waiter) leavePoll(p *poll) {
-	if p != nil {
-		w.st.waiters.mu.Lock()
-		defer w.st.waiters.mu.Unlock()
-		delete(p.members, w)
-	}
-}
-
-func (p *poll) run(st *store, ttl time.Duration) {
-	defer close(p.done)
-	select {
-	case <-time.After(pollInterval):
-	case <-p.urgent:
-		time.Sleep(pollBatching)
-	case <-st.life.Done():
-	}
-	var keys []int64
-	st.waiters.mu.Lock()
-	delete(st.waiters.polls, ttl)
-	for w := range p.members {
-		keys = append(keys, w.key)
-	}
-	st.waiters.mu.Unlock()
-	if len(keys) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(st.life, requestTimeout)
-	defer cancel()
-	s, err := st.pool.enter(ctx, ttl)
-	if p.err = err; err == nil {
-		defer st.pool.leave(s)
-		p.table, p.err = s.lookUp(ctx, keys)
-	}
+	ws.borrowed = driver.Now()
+	return true
 }

@@ -25,8 +25,6 @@ const (
 	// waiterTimeout replaces the TTL of a waiter's session, until the waiter has confirmed its
 	// grant: it may have been stopped or cut off while it waited.
 	waiterTimeout = 2 * time.Second
-	// maxTurn is how long the first in line keeps a session that other waiters want.
-	maxTurn = 3 * time.Second
 	// quickWait is the longest wait that counts as a quick hand-off. Such waiters do not queue
 	// again with the others, so with a whole requeuePeriod they could overtake them every time.
 	quickWait = requeuePeriod / 2
@@ -56,36 +54,59 @@ type attempt struct {
 	*waiter
 	s        *session
 	seen     *holderHistory
-	borrowed bool   // the session is shared, so the stay is short
-	first    bool   // the session has the queue's lock
-	looked   bool   // the last step ended with a look at the holder
-	answer   string // if the session has the lock: the value for [parseToken]
+	borrowed bool          // the session is shared, so the stay is short
+	first    bool          // the session has the queue's lock
+	looked   bool          // the last step ended with a look at the holder
+	answer   string        // if the session has the lock: the value for [parseToken]
+	place    *driver.Claim // if borrowed: the queue's lock, which the waiter keeps
 }
 
 // run ends with the lock granted to the waiter's claims for the full TTL, or with nothing
-// left at the server.
+// left at the server but place.
 func (a *attempt) run() {
-	granted := false
+	kept := false
 	if a.s.enter(a.st.life) == nil {
 		if a.s.beginWait(a.key, a.borrowed) {
 			err := a.block()
-			if granted = err == nil && a.answer != "" && a.setIdleTimeout(a.ttl) == nil && a.finish(a.s, a.answer); !granted {
+			if kept = err == nil && (a.accept() || a.keepPlace()); !kept {
 				a.cleanUp(err != nil)
 			}
 			a.s.endWait()
 		}
 		a.s.leave()
 	}
-	if !granted {
+	if !kept {
 		a.st.pool.leave(a.s)
 	}
+}
+
+// accept passes the lock on to the claims, if the session has it.
+func (a *attempt) accept() bool {
+	if a.answer == "" {
+		return false
+	}
+	token, standby, err := parseToken(a.answer)
+	return err == nil && a.setIdleTimeout(a.ttl) == nil && a.finish(&claimState{s: a.s, key: a.key, token: token, standby: standby})
+}
+
+// keepPlace lets a waiter that goes back to polling stay first in line.
+func (a *attempt) keepPlace() bool {
+	a.s.mu.Lock()
+	defer a.s.mu.Unlock()
+	if !a.borrowed || !a.first || a.s.cause != nil {
+		return false
+	}
+	cs := &claimState{s: a.s, key: queueKey(a.key), place: true, held: true}
+	a.s.addLock(cs)
+	a.place = internalClaim(cs)
+	return true
 }
 
 // beginWait returns false if the session has the lock: the server would grant it again.
 func (s *session) beginWait(key int64, borrowed bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.queued = s.cause == nil && s.locks[key] == nil
+	s.queued = s.cause == nil && s.locks[key] == nil && s.locks[queueKey(key)] == nil
 	s.alone = !borrowed
 	return s.queued
 }
@@ -99,13 +120,13 @@ func (s *session) endWait() {
 // block waits until the session has the lock, or is needed no longer or elsewhere.
 func (a *attempt) block() error {
 	if a.borrowed {
-		err := a.step(timeout{limit: borrowSlice})
+		err := a.step(timeout{limit: min(quickWait, a.ttl/4)})
 		if err == nil && a.first && a.seen.delay() == 0 {
 			err = a.step(timeout{limit: borrowSlice})
 		}
 		return err
 	}
-	ws, began := &a.st.waiters, driver.Now()
+	ws := &a.st.waiters
 	ws.mu.Lock()
 	quick := !a.seen.looked && len(a.seen.livenessKeys) == 0 && isRecent(ws.quick, quickFor)
 	ws.mu.Unlock()
@@ -115,7 +136,7 @@ func (a *attempt) block() error {
 	}
 	timedOut := quick && a.answer == ""
 	for behind := false; err == nil && a.answer == "" && !a.isOver(); {
-		if timedOut && (a.st.pool.isNeeded(a.ttl) || ws.wanting.Load() > 0 && (!a.first || !isRecent(began, maxTurn))) {
+		if timedOut && (a.st.pool.isNeeded(a.ttl) || !a.first && a.seen.isStalled()) {
 			break
 		}
 		if err = a.lookUp(behind); err == nil {
@@ -144,20 +165,25 @@ func (a *attempt) lookUp(behind bool) error {
 	return err
 }
 
-// quickStep waits for both locks in one round trip, without a look at the holder.
+// quickStep waits for both locks without a look at the holder.
 func (a *attempt) quickStep() error {
-	a.writeEnqueue(timeout{limit: quickWait}, false)
-	a.writeTake(timeout{limit: slice}, false)
-	return a.exec(quickWait + slice)
+	err := a.blockFor(timeout{limit: quickWait}, false)
+	if err == nil && a.first {
+		err = a.blockFor(timeout{limit: slice}, false)
+	}
+	return err
 }
 
 // step waits for one slice.
-func (a *attempt) step(t timeout) error {
+func (a *attempt) step(t timeout) error { return a.blockFor(t, true) }
+
+// blockFor waits for the queue's lock, and with look then looks at the holder. The first in line
+// waits for the lock itself.
+func (a *attempt) blockFor(t timeout, look bool) error {
 	quiet := !a.st.noPLpgSQL.Load()
 	if a.first {
 		a.writeTake(t, quiet)
-	} else {
-		a.writeEnqueue(t, quiet)
+	} else if a.writeEnqueue(t, quiet); look {
 		a.s.write(holdersAfter, array(a.key)) // at once, while the waiter before still has the lock
 	}
 	if t.limit > time.Second {
