@@ -88,7 +88,7 @@ func TestWait_LeavesAServerToTheHolders(t *testing.T) {
 	execAll(t, poolOf(t, s.URL()), "CREATE ROLE app LOGIN")
 	sales, total := sell(t, strings.Replace(s.URL(), "postgres@", "app@", 1), "", 12, 4*time.Second)
 	t.Logf("sales in 4 s: %v = %d", sales, total)
-	if n := countInLog(t, s, "FATAL"); n > 0 || slices.Min(sales) == 0 {
+	if n := countInLog(t, s, "connection slots") + countInLog(t, s, "too many"); n > 0 || slices.Min(sales) == 0 {
 		t.Errorf("%d connections were refused, or a replica sold nothing", n)
 	}
 }

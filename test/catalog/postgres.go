@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
@@ -32,7 +33,9 @@ type Postgres struct {
 	Primary *testserver.Postgres  // at the start
 	Pooler  *testserver.PgBouncer // nil without one
 
-	options testserver.PostgresOptions
+	options        testserver.PostgresOptions
+	poolMode       string
+	poolerSettings []string
 }
 
 // Exec runs statements on a server as the administrator: see [ExecSQL].
@@ -79,7 +82,8 @@ func deployPostgres(poolMode string) func(testing.TB, Options) *Deployment {
 		ExecSQL(t, "pgx", p.Primary.URL(), "SELECT pg_reload_conf()", "CREATE ROLE "+User+" LOGIN PASSWORD '"+Password+"'", "CREATE DATABASE app")
 		d := &Deployment{Certs: p.Primary.Certs(), Servers: []Server{p.Primary}, Admin: p}
 		if poolMode != "" {
-			p.startPooler(t, poolMode, o.Pooler)
+			p.poolMode, p.poolerSettings = poolMode, o.Pooler
+			p.Pooler = p.AddPooler(t, p.Primary)
 			d.Servers = append(d.Servers, p.Pooler)
 		}
 		d.URL = loginURL("postgres", o.Route(d.Servers[len(d.Servers)-1].Addr())) + "/app"
@@ -91,18 +95,33 @@ func deployPostgres(poolMode string) func(testing.TB, Options) *Deployment {
 	}
 }
 
-func (p *Postgres) startPooler(t testing.TB, mode string, settings []string) {
-	p.Pooler = testserver.NeedPgBouncer(t, p.Primary, mode, append([]string{"admin_users = postgres"}, settings...)...)
-	editFile(t, filepath.Join(p.Pooler.Dir(), "users.txt"), func(string) string {
+// AddPooler starts a PgBouncer with the settings of Pooler before a server.
+func (p *Postgres) AddPooler(t testing.TB, server *testserver.Postgres) *testserver.PgBouncer {
+	t.Helper()
+	added := &Postgres{Pooler: testserver.NeedPgBouncer(t, server, p.poolMode, append([]string{"admin_users = postgres"}, p.poolerSettings...)...)}
+	editFile(t, filepath.Join(added.Pooler.Dir(), "users.txt"), func(string) string {
 		return fmt.Sprintf("%q %q\n%q %[2]q\n", "postgres", Password, User)
 	})
-	p.EditPooler(t, "pgbouncer.ini", func(text string) string {
+	added.EditPooler(t, "pgbouncer.ini", func(text string) string {
 		return strings.Replace(text, "auth_type = trust", "auth_type = scram-sha-256", 1)
 	})
+	return added.Pooler
 }
 
+// pgxPoolClient reads the URL's passfile for each connection, as an application fetches a login token.
 func pgxPoolClient(ctx context.Context, url string, opts []lock.SetupOption) (lock.Locker, io.Closer, error) {
-	pool, err := pgxpool.New(ctx, url)
+	config, err := pgxpool.ParseConfig(url)
+	if err != nil {
+		return nil, nil, err
+	}
+	config.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
+		current, err := pgconn.ParseConfig(url)
+		if err == nil {
+			c.Password = current.Password
+		}
+		return err
+	}
+	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, nil, err
 	}
