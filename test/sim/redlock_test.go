@@ -19,7 +19,6 @@ func TestRedlockMutants(t *testing.T) {
 	}{
 		"unconditional write-back": {loseLockBeforeWriteBack, Mutant{"return 0 -- another may", "return 1 --"}, RuleToken},
 		"no write-back":            {rotateMajorities, Mutant{"if token > last then", "if false then"}, RuleToken},
-		"no floor from the time":   {wipeServers, Mutant{"math.max(last, us)", "last"}, RuleToken},
 		"writer joins readers":     {overlapReaders, Mutant{"joins = reader and shared", "joins = shared"}, RuleOne},
 		"readers pass a writer":    {overlapReaders, Mutant{"(not writer or queues", "(true or queues"}, RuleReach},
 	} {
@@ -37,6 +36,17 @@ func TestRedlockMutants(t *testing.T) {
 				t.Errorf("the mutant must break the rule %q, got: %v", c.rule, r.Failure)
 			}
 		})
+	}
+}
+
+// The client puts the time into tokens, so no mutant of a script can leave it out.
+func TestRedlockToken_ServersAreWiped(t *testing.T) {
+	r := runScript(t, 2, Options{Servers: 3, Lines: 40}, func(w *World) {
+		w.counts = true
+		wipeServers(w)
+	})
+	if r.Failure != nil {
+		t.Error(r.Failure)
 	}
 }
 
