@@ -63,7 +63,7 @@ func (s *store) checkRights(ctx context.Context) ([]checkup.Finding, error) {
 
 func (s *store) checkServer(ctx context.Context, server goredis.UniversalClient) ([]checkup.Finding, error) {
 	addr := "the server"
-	if c, ok := redisconn.Unwrap(server).(*goredis.Client); ok && c.Options().Addr != "FailoverClient" {
+	if c, ok := redisconn.Unwrap(server).(*goredis.Client); ok && c.Options().Addr != redisconn.FailoverAddr {
 		addr = c.Options().Addr
 	}
 	all, err := redisconn.Checkup(ctx, server, addr, false)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -168,7 +169,7 @@ func TestHooksApply(t *testing.T) {
 	ctx, target, client := t.Context(), startServer(t), startServer(t).admin()
 	var sets atomic.Int32
 	hook := testHook{target.Addr(), func(cmd goredis.Cmder) {
-		if cmd.Name() == "set" && sets.Add(1) > 2 {
+		if cmd.Name() == "set" && !strings.Contains(cmd.Args()[1].(string), "{~") && sets.Add(1) > 2 {
 			<-ctx.Done()
 		}
 	}}

@@ -8,14 +8,15 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// handshake checks, when the Locker is opened, whether the server can keep locks.
-func (s *store) handshake(ctx context.Context, o Options) error {
+// handshake checks, when the Locker is opened, whether the server can keep locks. hooked says that
+// the client may have hooks.
+func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 	cluster, isCluster := s.masters, s.masters != nil
 	info, err := checkNode(ctx, s.client, o)
 	if err != nil {
@@ -57,6 +58,11 @@ func (s *store) handshake(ctx context.Context, o Options) error {
 	}
 	if checkup.IsReadOnly(ctx) {
 		return nil // Checkup reports missing rights
+	}
+	if hooked {
+		if err = redisconn.CheckHooks(ctx, s.client, s.keyspace.Internal()); err != nil {
+			return err
+		}
 	}
 	if s.replicas.of > 0 {
 		if err = s.client.Do(ctx, "wait", 0, 0).Err(); redisconn.NotPermitted(err) {
@@ -130,12 +136,9 @@ func (s *store) recheckEviction(ctx context.Context) {
 
 // runWithContext returns when ctx ends even if f does not: a caller's client may ignore deadlines.
 func runWithContext(ctx context.Context, f func() error) error {
-	done := make(chan error, 1)
-	go func() { done <- f() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", lock.ErrUnavailable, ctx.Err())
+	err := await.Err(ctx, f)
+	if ctx.Err() != nil {
+		return classifyError(err)
 	}
+	return err
 }

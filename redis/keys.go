@@ -2,7 +2,6 @@ package redis
 
 import (
 	"context"
-	"errors"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -38,7 +37,7 @@ func (s *store) retryWithLockKey(ctx context.Context, c *driver.Claim, x *exchan
 	switch {
 	case c.Op == driver.Free:
 		handleRelease(c, &x.Request)
-	case errors.Is(x.Err(), goredis.Nil):
+	case redisconn.IsEmpty(x.Err()):
 		s.handleHeld(c, e, []any{"", int64(-1), int64(0)})
 	default:
 		s.handleAcquire(c, x, replicaErr)

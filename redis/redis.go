@@ -140,12 +140,12 @@ func (o *Options) check() error {
 // With a Client for one server, the Locker opens connections of its own, with the client's
 // options, pool limits, callbacks and hooks. With any other client, also a type that embeds one, it
 // sends pipelines, for which go-redis has a separate pool. Either way, blocking commands of the
-// application do not delay renewals.
+// application do not delay renewals. Hooks must not rewrite keys: use Options.Prefix.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
 // client, for a client that spreads keys over independent servers (a Ring) and for bad
-// Options; [lock.ErrUnsupported] for a server that may evict locks, and for a member of a
-// Cluster behind a plain Client; and [lock.ErrUnavailable] if the server does not answer.
+// Options; [lock.ErrUnsupported] for a server that may evict locks, a hook that rewrites keys, and
+// a member of a Cluster behind a plain Client; and [lock.ErrUnavailable] if the server does not answer.
 func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
 	s, err := NewBackend(ctx, client, o)
 	if err != nil {
@@ -157,14 +157,15 @@ func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ..
 // NewBackend returns the store behind [New], for [lock.New] or a wrapper of your own. Its errors
 // are those of New.
 func NewBackend(ctx context.Context, client goredis.UniversalClient, o Options) (driver.Store, error) {
-	s, err := newStore(ctx, client, o, false)
+	s, err := newStore(ctx, client, o, nil)
 	if err != nil {
 		return nil, fmt.Errorf("redis: %w", err)
 	}
 	return s, nil
 }
 
-func newStore(ctx context.Context, client goredis.UniversalClient, o Options, owned bool) (*store, error) {
+// newStore returns a store on client. owned is nil if client is the user's.
+func newStore(ctx context.Context, client goredis.UniversalClient, o Options, owned *ownClient) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: nil context", lock.ErrInvalid)
 	}
@@ -180,18 +181,19 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	keyspace := redisconn.Keyspace{Prefix: o.Prefix, Raw: o.RawKeys}
 	s := &store{
 		client: client, keyspace: keyspace, channels: keyspace.Internal() + "wake:",
-		replicas: replicas{o.Replicas, o.ReplicaTimeout},
+		replicas: replicas{o.Replicas, o.ReplicaTimeout}, owned: owned,
 	}
-	if owned {
-		s.owned = client
-	} else if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {
-		return nil, err
+	if owned == nil {
+		if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {
+			return nil, err
+		}
 	}
+	hooked := owned == nil && redisconn.MayHaveHooks(client)
 	s.masters, _ = redisconn.Unwrap(client).(*goredis.ClusterClient)
 	if s.pool = redisconn.NewPool(client, !o.AllowEviction); s.pool != nil {
 		s.client = s.pool.Client()
 	}
-	if err := runWithContext(ctx, func() error { return diagnose(ctx, client, s.handshake(ctx, o)) }); err != nil {
+	if err := runWithContext(ctx, func() error { return diagnose(ctx, client, s.handshake(ctx, o, hooked)) }); err != nil {
 		if s.pool != nil {
 			_ = s.pool.Close()
 		}
@@ -201,9 +203,10 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 		s.counters = &counters{prefix: keyspace.Internal(), cluster: s.sharded}
 	}
 	var again func(context.Context)
-	if !owned && !o.AllowEviction && s.pool == nil {
+	if owned == nil && !o.AllowEviction && s.pool == nil {
 		again = s.recheckEviction
 	}
+	s.life, s.cancel = context.WithCancel(context.Background())
 	s.sub = redisconn.NewSubscription(s.client, s.channels, !s.sharded, again)
 	return s, nil
 }

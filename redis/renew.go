@@ -37,7 +37,7 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 	// lacks the others. So a lock counts as lost only when a script of its own says so.
 	var unconfirmed []*driver.Claim
 	for i, c := range claims {
-		if i > 0 && errors.Is(c.Err, driver.ErrTaken) || redisconn.Answered(c.Err) && !errors.Is(c.Err, driver.ErrUnavailable) {
+		if i > 0 && errors.Is(c.Err, driver.ErrTaken) || redisconn.Answered(c.Err) && !redisconn.Unsent(c.Err) {
 			c.Answer = driver.Answer{}
 			unconfirmed = append(unconfirmed, c)
 		}

@@ -15,9 +15,9 @@ import (
 // store is package redis' [driver.Store].
 type store struct {
 	client      goredis.UniversalClient
-	owned       goredis.UniversalClient // the client that the opener made, or nil
-	pool        *redisconn.Pool         // our own connections; nil if we use the client's
-	masters     *goredis.ClusterClient  // client, or what it wraps; nil if that is no ClusterClient
+	owned       *ownClient             // nil with a user's client
+	pool        *redisconn.Pool        // our own connections; nil if we use the client's
+	masters     *goredis.ClusterClient // client, or what it wraps; nil if that is no ClusterClient
 	keyspace    redisconn.Keyspace
 	channels    string // the start of the channels' names
 	cluster     bool
@@ -29,6 +29,10 @@ type store struct {
 	pollOnly    bool                  // waiters get no notifications: raw keys, or the user may not publish
 	evicts      atomic.Pointer[error] // set if the last check found that the server may evict locks
 	contended   contentionCache
+
+	askingSentinels atomic.Bool     // see replaceConnections
+	life            context.Context // ends with Close
+	cancel          context.CancelFunc
 }
 
 var _ driver.Waiter = (*store)(nil)
@@ -48,6 +52,27 @@ func (s *store) Traits() driver.Traits {
 		t.Batch, t.Calls = 1, 1<<30
 	}
 	return t
+}
+
+// Warnings implements [driver.Warner].
+func (s *store) Warnings() []string {
+	if warning := redisconn.HookWarning(s.client); warning != "" {
+		return []string{"locks share the client's pipeline pool, because the Locker " + warning}
+	}
+	return nil
+}
+
+// ServerOf returns the address of the Cluster's master that has a name, or "". Package lock puts
+// only the claims of one master into a call, so that a slow master delays no other.
+func (s *store) ServerOf(name string) string {
+	if !s.cluster {
+		return ""
+	}
+	master, err := s.masters.MasterForKey(s.life, s.keyspace.Keys(name).Lock) // from memory, since the handshake
+	if err != nil {
+		return ""
+	}
+	return master.Options().Addr
 }
 
 // Do implements [driver.Store]. It sends all requests together. If a plain SET finds the
@@ -79,7 +104,7 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 				s.retryWithLockKey(ctx, c, x)
 			case c.Op == driver.Free:
 				handleRelease(c, &x.Request)
-			case errors.Is(x.Err(), goredis.Nil):
+			case redisconn.IsEmpty(x.Err()):
 				s.contended.add(c.Name)
 				held = append(held, c)
 			default:
@@ -92,6 +117,7 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 
 // Close implements [driver.Store].
 func (s *store) Close() error {
+	s.cancel()
 	var errs [2]error
 	if s.pool != nil {
 		errs[0] = s.pool.Close()

@@ -30,7 +30,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		return nil, err
 	}
 	client := a.client(!o.AllowEviction)
-	b, err := newStore(ctx, client, o, true)
+	b, err := newStore(ctx, client.UniversalClient, o, client)
 	if err != nil {
 		if a.TLS == nil && !a.Unix && redisconn.HungUp(err) {
 			err = fmt.Errorf("%w (if the server requires TLS, use %ss://)", err, a.Plain)

@@ -300,7 +300,7 @@ func TestClientParametersKeepSafetySettings(t *testing.T) {
 	must(t, u.Check())
 	o := a.Options(dialTimeout, ioTimeout)
 	if o.MaxRetries != -1 || o.ReadTimeout != ioTimeout || o.WriteTimeout != 7*time.Second || !o.ContextTimeoutEnabled ||
-		o.RouteRandomly || o.ReadOnly || o.PipelinePoolSize != -1 || o.PoolSize != 3 || o.ConnMaxIdleTime != time.Minute {
+		o.RouteRandomly || o.ReadOnly || o.PipelinePoolSize != -1 || o.PoolSize != 3 || o.ConnMaxIdleTime != -1 {
 		t.Errorf("%+v", o)
 	}
 }

@@ -35,7 +35,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 				v.err = n.classifyError(err)
 				return
 			}
-			v.found, v.err = redisconn.Checkup(ctx, n.client, n.addr, true)
+			v.found, v.err = redisconn.Checkup(ctx, n.client, n.addr, s.o.Quarantine == On)
 			v.found = append(v.found, checkup.Slow(trip, lock.DefaultTTL)...)
 		})
 	}

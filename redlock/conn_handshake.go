@@ -82,6 +82,11 @@ func (n *node) open(ctx context.Context) error {
 	if probeErr != nil && !redisconn.Answered(probeErr) {
 		return redisconn.DiagnoseHangUp(ctx, n.client.theirs.Options(), redisconn.Explain(probeErr))
 	}
+	if redisconn.MayHaveHooks(n.client.theirs) {
+		if err := redisconn.CheckHooks(ctx, n.client, n.s.keyspace.Internal()); err != nil {
+			return err
+		}
+	}
 	cannotPublish, err := redisconn.CheckRights(ctx, n.client, n.s.keyspace.Internal(), n.channels, false)
 	n.cannotPublish.Store(cannotPublish)
 	return cmp.Or(err, redisconn.Explain(probeErr)) // the first names the command that is refused

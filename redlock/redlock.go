@@ -189,6 +189,9 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	if log == nil {
 		log = slog.Default()
 	}
+	if warning := redisconn.HookWarning(clients[0]); warning != "" {
+		log.Warn("lock: Redlock sends its requests without hooks: " + warning)
+	}
 	if len(clients)%2 == 0 {
 		log.Warn("lock: Redlock has an even number of servers; one fewer would tolerate as many failures", "servers", len(clients))
 	}

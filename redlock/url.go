@@ -52,7 +52,9 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		return nil, err
 	}
 	var clients []*goredis.Client
+	dialer := access.OpenDialer(dialTimeout, nil) // each Pool replaces its own connections
 	closeAll := func() error {
+		defer dialer.Close()
 		var errs []error
 		for _, c := range clients {
 			errs = append(errs, c.Close())

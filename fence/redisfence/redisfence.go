@@ -153,6 +153,7 @@ func (s *Script) send(ctx context.Context, client goredis.Scripter, keys []strin
 		all = append(all, key)
 	}
 	r := s.once.Run(len(keys), append(all, args...)...)
+	r.UserKeys = true
 	redisconn.Send(ctx, cluster, &r)
 	return r.Cmd
 }

@@ -92,6 +92,9 @@ func unwrap(c net.Conn) *conn {
 	}
 }
 
+// Made reports whether a Dialer made c.
+func Made(c net.Conn) bool { return unwrap(c) != nil }
+
 // Moved reports whether the name that c was dialed by has left the address of c.
 func Moved(c net.Conn) bool {
 	own := unwrap(c)

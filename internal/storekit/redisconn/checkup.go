@@ -12,9 +12,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
-// Checkup checks the settings and the state of one server. redlock says that other servers
-// have the same locks.
-func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, redlock bool) ([]checkup.Finding, error) {
+// Checkup checks the settings and the state of one server. quarantined says that the server has
+// no vote after a restart, while others have the same locks.
+func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, quarantined bool) ([]checkup.Finding, error) {
 	info, err := client.Info(ctx).Result()
 	var all []checkup.Finding
 	if NotPermitted(err) {
@@ -55,7 +55,7 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, r
 	}
 	if saves["appendonly"] != "" {
 		switch {
-		case saves["appendonly"] != "yes" && redlock:
+		case saves["appendonly"] != "yes" && quarantined:
 			found(false, "appendonly is off", "after a restart the server is excluded from the quorum for max_ttl", set("appendonly", "yes", "appendfsync", "always"))
 		case saves["appendonly"] != "yes":
 			found(true, "appendonly is off", "a restart loses locks that are still held", set("appendonly", "yes", "appendfsync", "always"))

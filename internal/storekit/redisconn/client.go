@@ -11,6 +11,9 @@ import (
 // go-redis exports neither a client's hooks nor the client behind an AutoPipeliner. This file
 // reads both by reflection, checks every type on the way, and writes nothing.
 
+// FailoverAddr is the Addr in the options of a Client that asks Sentinels.
+const FailoverAddr = "FailoverClient"
+
 // Unwrap returns the *Client, *ClusterClient or *Ring that client is or embeds, or nil if it
 // finds none.
 func Unwrap(client goredis.Scripter) goredis.UniversalClient {
@@ -56,6 +59,24 @@ func Hooks(client *goredis.Client) (hooks []goredis.Hook, ok bool) {
 		return load(), true
 	}
 	return nil, false
+}
+
+// HookWarning returns what to tell the user at New if Hooks cannot read those of client, or "".
+func HookWarning(client goredis.UniversalClient) string {
+	if c, ok := client.(*goredis.Client); !ok || hookLoader(c) != nil {
+		return ""
+	}
+	return "cannot read the client's hooks in go-redis " + goredis.Version() + ": upgrade Interlock, or use the go-redis version in its go.mod"
+}
+
+// MayHaveHooks reports whether client has hooks, or is of a type that does not show them.
+func MayHaveHooks(client goredis.UniversalClient) bool {
+	c, ok := client.(*goredis.Client)
+	if !ok {
+		return true
+	}
+	hooks, ok := Hooks(c)
+	return !ok || len(hooks) > 0
 }
 
 // hookLoader returns a function that reads the current hooks of client, or nil. go-redis keeps

@@ -12,6 +12,8 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 // ctxPoll is how often a request that waits for its reply checks whether ctx has ended.
@@ -20,11 +22,13 @@ const ctxPoll = 25 * time.Millisecond
 // conn is one connection of a Pool, with a go-redis client that speaks the protocol on it and
 // never dials.
 type conn struct {
-	client *goredis.Client
-	socket *ctxConn
-	hooks  int       // how many of the user's hooks client has
-	serial uint64    // order in which the Pool began to connect
-	used   time.Time // of the last reply
+	client  *goredis.Client
+	socket  *ctxConn
+	hooks   int       // how many of the user's hooks client has
+	serial  uint64    // order in which the Pool began to connect
+	used    time.Time // of the last reply
+	stale   bool      // the process was frozen
+	refused bool      // the server could not serve the last request
 }
 
 // connect dials and logs in, with the user's hooks and callbacks, which may ignore ctx.
@@ -56,6 +60,7 @@ func connect(ctx context.Context, o goredis.Options, hooks []goredis.Hook, refus
 		err = c.client.Ping(ctx).Err()
 	}
 	if !ready || c.socket.closed.Load() {
+		dialer.Avoid(raw)
 		c.close()
 		return nil, cmp.Or(err, net.ErrClosed)
 	}
@@ -73,6 +78,16 @@ func (c *conn) checkMaster(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// Probe returns nil if a new connection with these options reaches a master that can serve.
+func Probe(ctx context.Context, o *goredis.Options) error {
+	c, err := connect(ctx, Lean(o), nil, false)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	return c.checkMaster(ctx)
 }
 
 func dialWithHooks(ctx context.Context, o *goredis.Options, hooks []goredis.Hook) (net.Conn, error) {
@@ -99,11 +114,8 @@ func (commandHook) DialHook(next goredis.DialHook) goredis.DialHook { return nex
 // closed it. A connection that was just used skips the system call.
 func (c *conn) isOpen() bool {
 	idle, raw := time.Since(c.used), c.socket.Conn
-	switch {
-	case idle < time.Millisecond:
+	if idle < time.Millisecond {
 		return true
-	case idle > maxIdleTime: // the process was frozen
-		return false
 	}
 	if readable, ok := peek(raw); ok {
 		return !readable

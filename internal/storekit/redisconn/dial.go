@@ -9,16 +9,23 @@ import (
 	"net"
 	"time"
 
-	"github.com/interlock-go/lock/internal/storekit/resolver"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
+
+// OpenDialer makes the Dialer for all clients of a, which the caller closes after them. timeout
+// is the default for a dial, without its DNS lookup. probe may be nil.
+func (a *Access) OpenDialer(timeout time.Duration, probe func(ctx context.Context, name string) error) *dialer.Dialer {
+	a.dialer = dialer.New(dialer.Config{Timeout: cmp.Or(max(a.tuning.DialTimeout, 0), timeout), Probe: probe})
+	return a.dialer
+}
 
 // dial obeys ctx during the TLS handshake too, unlike go-redis' own dialer.
 func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Duration) (net.Conn, error) {
 	if a.Unix {
-		return (&net.Dialer{Timeout: timeout}).DialContext(ctx, "unix", addr)
+		network = "unix"
 	}
 	if a.TLS == nil {
-		return dialTCP(ctx, network, addr, timeout)
+		return a.dialer.Dial(ctx, network, addr)
 	}
 	host, _, _ := net.SplitHostPort(addr)
 	conn, err := a.dialTLS(ctx, network, addr, cmp.Or(a.TLS.ServerName, host), timeout)
@@ -37,20 +44,3 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 	}
 	return conn, err
 }
-
-// dialTCP connects to the first address of a host that accepts. timeout applies to each
-// address and excludes the DNS lookup.
-func dialTCP(ctx context.Context, network, addr string, timeout time.Duration) (net.Conn, error) {
-	lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	addrs, err := resolver.Lookup(lookupCtx, addr)
-	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
-	}
-	dialer := &net.Dialer{Timeout: timeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}}
-	conn, _, err := resolver.DialFirst(ctx, dialer, network, addrs)
-	return conn, err
-}
-
-// lookupTimeout allows for two dead nameservers, at the resolver's default of 5 s each.
-const lookupTimeout = 15 * time.Second

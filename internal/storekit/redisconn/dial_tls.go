@@ -47,7 +47,7 @@ func (s *secure) SyscallConn() (syscall.RawConn, error) {
 }
 
 func (a *Access) dialTLS(ctx context.Context, network, addr, serverName string, timeout time.Duration) (net.Conn, error) {
-	raw, err := dialTCP(ctx, network, addr, timeout)
+	raw, err := a.dialer.Dial(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}

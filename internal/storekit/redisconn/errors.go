@@ -1,6 +1,7 @@
 package redisconn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,18 +9,21 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
-// transient are the replies of a server that has not run the request, and may recover. UNBLOCKED
-// ends the WAIT of a master that becomes a replica.
-var transient = []string{
+// notRun are the replies of a server that has not run the request. UNBLOCKED ends the WAIT of
+// a master that becomes a replica. With any other reply the request may have written something.
+var notRun = []string{
+	"NOAUTH", "WRONGPASS", "ERR Protocol error: unauthenticated", "redis: nil",
 	"LOADING", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "TRYAGAIN", "MISCONF", "OOM", "NOREPLICAS",
 	"UNBLOCKED", "BUSY", "MOVED", "ASK", "ERR max number of clients",
 	"no upstream host", "ERR no upstream host", // Envoy
@@ -32,7 +36,7 @@ var proxyFailure = regexp.MustCompile(`(?i)^(ERR:? )?(upstream (failure|protocol
 // unsupportedCommand matches how servers, proxies and managed services reject a command.
 var unsupportedCommand = regexp.MustCompile(`(?i)(unknown|unsupported) command|invalid request|not (allowed|supported|available)`)
 
-// hint is the remedy for a permanent error reply.
+// hint is the remedy for an error reply. Without a kind, the reply is ErrRefused.
 type hint struct {
 	reply, text string
 	kind        error
@@ -40,6 +44,9 @@ type hint struct {
 
 // IsSentinel is the remedy if the server is a Sentinel.
 const IsSentinel = "server is a Sentinel: add ?sentinel=NAME with the master's name"
+
+// NoMaster explains an empty reply of Sentinels.
+const NoMaster = "the Sentinels have no master with this name"
 
 const (
 	needPassword = "authentication required: use redis://user:password@host"
@@ -50,6 +57,13 @@ var serverHints = []hint{
 	{"NOAUTH", needPassword, nil},
 	{"ERR Protocol error: unauthenticated", needPassword, nil},
 	{"WRONGPASS", "wrong user or password", nil},
+	{"ERR invalid password", "wrong user or password", nil},
+	{"ERR AUTH", "the server has no password: remove it from the URL", nil},
+	{"ERR Client sent AUTH", "the server has no password: remove it from the URL", nil},
+	{"DENIED", "the server is in protected mode", nil},
+	{"ERR DB index is out of range", "the server has no such database", nil},
+	{"ERR SELECT is not allowed", "the server has only database 0", nil},
+	{"ERR Client names cannot", "invalid client_name", nil},
 	{"NOPERM", needRights, nil},
 	{"ERR The user executing the script can't", needRights, nil},
 	{"ERR ACL failure in script", needRights, nil}, // Redis 7.2 and newer
@@ -67,7 +81,8 @@ var serverHints = []hint{
 var sentinelHints = []hint{
 	{"NOAUTH", "Sentinel authentication required: set sentinel_password", nil},
 	{"WRONGPASS", "wrong sentinel_user or sentinel_password", nil},
-	{"redis: nil", "the Sentinels have no master with this name", nil},
+	{"NOPERM", "insufficient ACL rights at the Sentinels", nil},
+	{"redis: nil", NoMaster, driver.ErrUnavailable}, // as between SENTINEL REMOVE and MONITOR
 	{"ERR unknown command", "server is not a Sentinel (default port 26379): remove sentinel=NAME to connect directly", driver.ErrUnsupported},
 }
 
@@ -88,39 +103,37 @@ func (b *redactedError) Error() string {
 // Explain turns a client's error into one for driver.Answer.Err. It wraps the error, and
 // says whether it can pass by itself, and what to do if not.
 func Explain(err error) error {
-	if err == nil {
-		return nil
+	if reply, ok := errors.AsType[goredis.Error](err); ok {
+		if strings.Contains(reply.Error(), argsMarker) {
+			err = &redactedError{err}
+		}
+		hints := serverHints
+		if fromSentinels(err) {
+			hints = sentinelHints
+		}
+		if i := slices.IndexFunc(hints, func(h hint) bool { return hasCode(reply.Error(), h.reply) }); i >= 0 {
+			return fmt.Errorf("%w: %s: %w", cmp.Or(hints[i].kind, lock.ErrRefused), hints[i].text, err)
+		}
 	}
+	return errclass.Classify(err, func(err error) bool { return errors.Is(err, goredis.ErrClosed) })
+}
+
+func fromSentinels(err error) bool {
+	return strings.Contains(err.Error(), "all sentinels specified in configuration are unreachable")
+}
+
+// IsEmpty reports whether err stands for an empty reply of the server, not of its Sentinels.
+func IsEmpty(err error) bool { return errors.Is(err, goredis.Nil) && !fromSentinels(err) }
+
+// cannotServe reports whether another server of the same name might do better.
+func cannotServe(err error) bool {
+	return err != nil && isReply(err, "READONLY", "LOADING", "MASTERDOWN", "BUSY")
+}
+
+// isReply reports whether err is a reply with one of the codes.
+func isReply(err error, codes ...string) bool {
 	reply, ok := errors.AsType[goredis.Error](err)
-	if !ok || !Answered(err) {
-		if errors.Is(err, driver.ErrUnsupported) || isPermanent(err) {
-			return err
-		}
-		return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-	}
-	text := reply.Error()
-	if strings.Contains(text, argsMarker) {
-		err = &redactedError{err}
-	}
-	for _, p := range transient {
-		if hasCode(text, p) || strings.Contains(text, "access a non local key") { // a hash slot migrates
-			return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
-		}
-	}
-	hints := serverHints
-	if strings.Contains(err.Error(), "all sentinels specified in configuration are unreachable") {
-		hints = sentinelHints
-	}
-	for _, a := range hints {
-		if !hasCode(text, a.reply) {
-			continue
-		}
-		if a.kind != nil {
-			return fmt.Errorf("%w: %s: %w", a.kind, a.text, err)
-		}
-		return fmt.Errorf("%s: %w", a.text, err)
-	}
-	return err
+	return ok && slices.ContainsFunc(codes, func(code string) bool { return hasCode(reply.Error(), code) })
 }
 
 // hasCode reports whether a reply has the code, also if Redis 6 wraps it: "ERR Error
@@ -130,11 +143,6 @@ func hasCode(text, code string) bool {
 	wrapped := strings.HasPrefix(text, "ERR Error running script") || strings.HasPrefix(text, "@user_script")
 	return strings.HasPrefix(text, code) ||
 		wrapped && (strings.Contains(text, ": "+code) || strings.Contains(text, ": -"+code))
-}
-
-// isPermanent reports whether a client's own error will not pass by itself.
-func isPermanent(err error) bool {
-	return errors.Is(err, goredis.ErrClosed) || urltls.IsLasting(err)
 }
 
 // OutOfTime wraps err with DeadlineExceeded if it is a time-out because of ctx's
@@ -179,18 +187,7 @@ func Unsent(err error) bool {
 
 // turnedAway reports whether the server refused the request before the script ran, or at
 // its first write. Any other reply may come after a write.
-func turnedAway(err error) bool {
-	reply, ok := errors.AsType[goredis.Error](err)
-	if !ok {
-		return false
-	}
-	for _, p := range append([]string{"NOAUTH", "WRONGPASS", "ERR Protocol error: unauthenticated", "redis: nil"}, transient...) {
-		if hasCode(reply.Error(), p) {
-			return true
-		}
-	}
-	return false
-}
+func turnedAway(err error) bool { return isReply(err, notRun...) }
 
 func neverReached(err error) bool {
 	var op *net.OpError

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -12,13 +13,19 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 const (
-	// maxAge is how often a Pool replaces its connections, to follow a host name that moves.
-	maxAge = 15 * time.Second
-	// maxIdleTime is how long an unused Pool keeps a connection.
-	maxIdleTime = time.Minute
+	// maxAge is how often a Pool replaces its connections, to follow a host name that moves, or
+	// a load balancer that has changed its server.
+	maxAge = dialer.LookupInterval
+	// frozenAfter is how long the process must have stood still for its connections to be dropped:
+	// firewalls may have forgotten them.
+	frozenAfter = time.Minute
+	// suspectAfter is how long a connection that breaks must have been without a reply for the
+	// others to be replaced too. It is also the least time between two such replacements.
+	suspectAfter = 500 * time.Millisecond
 	// slowConnect is the time to connect above which an unused Pool keeps one connection for
 	// good: the next call might time out before it had another.
 	slowConnect = time.Second
@@ -38,6 +45,7 @@ type Pool struct {
 	theirs  *goredis.Client
 	router  *goredis.Client // see Client
 	options goredis.Options // of each conn
+	dialer  *userDialer
 	hooks   func() []goredis.Hook
 	life    context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -56,9 +64,10 @@ type Pool struct {
 	serial     uint64        // of the latest attempt to connect
 	oldest     uint64        // connections with a lower serial are not used again
 	used       time.Time     // of the last request
+	replacing  bool          // an attempt to replace all connections is under way
 	slow       bool          // the last connection took longer than slowConnect
 	err        error         // of the last attempt to connect
-	failed     time.Time     // when that attempt failed
+	attempted  time.Time     // when that attempt ended
 	failures   int           // how many have failed in a row
 	timer      *time.Timer   // calls refresh; nil while the Pool is unused
 }
@@ -74,15 +83,16 @@ func NewPool(client goredis.UniversalClient, refuseEviction bool) *Pool {
 		return nil
 	}
 	o, hooks := Lean(theirs.Options()), hookLoader(theirs)
-	if hooks == nil || o.Addr == "FailoverClient" || o.ReadTimeout < 0 || o.WriteTimeout < 0 || o.StreamingCredentialsProvider != nil {
+	if hooks == nil || o.Addr == FailoverAddr || o.ReadTimeout < 0 || o.WriteTimeout < 0 || o.StreamingCredentialsProvider != nil {
 		return nil
 	}
 	p := &Pool{theirs: theirs, hooks: hooks, refuseEviction: refuseEviction, size: capped(max(o.PoolSize, 1), o.MaxActiveConns)}
-	p.maxIdle, p.maxIdleTime = capped(p.size, o.MaxIdleConns), capped(maxIdleTime, o.ConnMaxIdleTime)
+	p.maxIdle, p.maxIdleTime = capped(p.size, o.MaxIdleConns), capped(math.MaxInt64, o.ConnMaxIdleTime)
 	p.maxAge = max(min(capped(maxAge, o.ConnMaxLifetime), p.maxIdleTime), redialDelay)
 	p.active, p.ordinary = make(chan struct{}, p.size), make(chan struct{}, max(p.size-1, 1))
 	o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns = 1, 0, 0, 0
-	o.ConnMaxIdleTime, o.ConnMaxLifetime, o.Dialer = -1, 0, theirs.Options().Dialer
+	p.dialer = newUserDialer(theirs.Options())
+	o.ConnMaxIdleTime, o.ConnMaxLifetime, o.Dialer = -1, 0, p.dialer.dial
 	p.options, p.router = o, goredis.NewClient(&o)
 	p.router.AddHook(routeHook{p})
 	p.life, p.cancel = context.WithCancel(context.Background())
@@ -120,8 +130,9 @@ func (p *Pool) Send(ctx context.Context, requests ...*Request) { p.send(ctx, fal
 func (p *Pool) Renew(ctx context.Context, requests ...*Request) { p.send(ctx, true, requests) }
 
 func (p *Pool) send(ctx context.Context, renewal bool, requests []*Request) {
-	err := p.do(ctx, renewal, func(ctx context.Context, client *goredis.Client) error {
-		Send(ctx, client, requests...)
+	err := p.do(ctx, renewal, func(ctx context.Context, c *conn) error {
+		send(ctx, c.client, sendMode{pipelined: len(requests) > 1, hookless: c.hooks == 0}, requests)
+		c.refused = cannotServe(requests[0].Err())
 		return nil
 	})
 	if err != nil {
@@ -136,8 +147,8 @@ type connectError struct{ error }
 
 func (e *connectError) Unwrap() error { return e.error }
 
-// do calls f with the client of one connection.
-func (p *Pool) do(ctx context.Context, renewal bool, f func(context.Context, *goredis.Client) error) error {
+// do calls f with one connection.
+func (p *Pool) do(ctx context.Context, renewal bool, f func(context.Context, *conn) error) error {
 	if !renewal {
 		if err := enter(ctx, p.ordinary); err != nil {
 			return err
@@ -149,8 +160,9 @@ func (p *Pool) do(ctx context.Context, renewal bool, f func(context.Context, *go
 	}
 	defer func() { <-p.active }()
 	c, err := p.get(ctx)
-	for tries := p.size + 1; err == nil && tries > 0 && !c.isOpen(); tries-- {
+	for tries := p.size + 1; err == nil && tries > 0 && (c.stale || !c.isOpen()); tries-- {
 		c.close()
+		c.used = time.Now() // it has cost no request
 		p.put(c)
 		c, err = p.get(ctx)
 	}
@@ -162,9 +174,9 @@ func (p *Pool) do(ctx context.Context, renewal bool, f func(context.Context, *go
 		c.client.AddHook(commandHook{hooks[c.hooks]})
 	}
 	if c.socket.ctx = ctx; c.hooks == 0 {
-		return f(context.Background(), c.client) // saves the allocations of ctx.Done
+		return f(context.Background(), c) // saves the allocations of ctx.Done
 	}
-	return f(ctx, c.client)
+	return f(ctx, c)
 }
 
 func enter(ctx context.Context, semaphore chan<- struct{}) error {
@@ -190,6 +202,7 @@ func (p *Pool) get(ctx context.Context) (*conn, error) {
 	for p.life.Err() == nil {
 		if n := len(p.idle); n > 0 {
 			c := p.idle[n-1]
+			c.stale = time.Since(p.attempted) > frozenAfter // else refresh would have run
 			p.idle = slices.Delete(p.idle, n-1, n)
 			p.busy++
 			return c, nil
@@ -200,7 +213,7 @@ func (p *Pool) get(ctx context.Context) (*conn, error) {
 			if p.busy == 0 {
 				return nil, own.err
 			}
-		case p.failures >= maxFailures && !timedOut(p.err) && time.Since(p.failed) < redialDelay:
+		case p.failures >= maxFailures && !timedOut(p.err) && time.Since(p.attempted) < redialDelay:
 			if p.busy == 0 {
 				return nil, p.err
 			}
@@ -224,9 +237,19 @@ func (p *Pool) get(ctx context.Context) (*conn, error) {
 	return nil, goredis.ErrClosed
 }
 
+// put takes c back. If c timed out or its server cannot serve, the other connections are
+// replaced, since each of them might cost a renewal too.
 func (p *Pool) put(c *conn) {
-	c.used = time.Now()
+	now := time.Now()
+	suspect := c.refused || c.socket.closed.Load() && now.Sub(c.used) > suspectAfter
+	if c.refused {
+		dialer.Avoid(c.socket.Conn)
+	}
+	c.used, c.refused = now, false
 	p.mu.Lock()
+	if suspect && now.Sub(p.attempted) > suspectAfter && p.life.Err() == nil {
+		p.replace()
+	}
 	p.busy--
 	p.used = c.used
 	p.idle = append(p.idle, c)
@@ -265,6 +288,14 @@ type attempt struct {
 	err     error
 }
 
+// replace supersedes all connections, once a new one works. p.mu is held.
+func (p *Pool) replace() {
+	if !p.replacing {
+		p.replacing = true
+		p.startConnect(true)
+	}
+}
+
 // startConnect adds a connection in the background. With replace, it supersedes all older ones.
 // p.mu is held.
 func (p *Pool) startConnect(replace bool) *attempt {
@@ -279,10 +310,12 @@ func (p *Pool) startConnect(replace bool) *attempt {
 	}
 	finish := func(c *conn, err error) {
 		p.mu.Lock()
-		if !replace {
+		if replace {
+			p.replacing = false
+		} else {
 			p.connecting--
 		}
-		a.pending, a.err, p.err, p.failed = false, err, err, time.Now()
+		a.pending, a.err, p.err, p.attempted = false, err, err, time.Now()
 		p.failures++
 		if err == nil {
 			c.serial, p.slow, p.failures = serial, time.Since(began) > slowConnect, 0
@@ -291,7 +324,7 @@ func (p *Pool) startConnect(replace bool) *attempt {
 				p.oldest = max(p.oldest, serial)
 			}
 		}
-		if replace && p.life.Err() == nil {
+		if replace && p.timer != nil && p.life.Err() == nil {
 			p.timer.Reset(p.maxAge)
 		}
 		p.pruneAndUnlock()
@@ -303,6 +336,7 @@ func (p *Pool) startConnect(replace bool) *attempt {
 		c, err := connect(ctx, p.options, p.hooks(), p.refuseEviction)
 		if err == nil && replace {
 			if err = c.checkMaster(ctx); err != nil {
+				dialer.Avoid(c.socket.Conn)
 				c.close()
 			}
 		}
@@ -321,7 +355,7 @@ var errConnectTimeout = fmt.Errorf("connect timed out after %v", connectTimeout)
 func (p *Pool) refresh() {
 	p.mu.Lock()
 	if p.life.Err() == nil && (p.slow || p.busy+p.connecting > 0 || time.Since(p.used) < p.maxIdleTime) {
-		p.startConnect(true)
+		p.replace()
 	} else {
 		p.oldest, p.timer = p.serial+1, nil
 	}
@@ -331,6 +365,7 @@ func (p *Pool) refresh() {
 // Close closes the idle connections now, and the others when their requests end.
 func (p *Pool) Close() error {
 	p.cancel()
+	p.dialer.Close()
 	p.mu.Lock()
 	p.oldest = p.serial + 1
 	if p.timer != nil {
@@ -360,14 +395,14 @@ func (routeHook) DialHook(next goredis.DialHook) goredis.DialHook { return next 
 
 func (h routeHook) ProcessHook(goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
-		return h.pool.do(ctx, false, func(ctx context.Context, client *goredis.Client) error { return client.Process(ctx, cmd) })
+		return h.pool.do(ctx, false, func(ctx context.Context, c *conn) error { return c.client.Process(ctx, cmd) })
 	}
 }
 
 func (h routeHook) ProcessPipelineHook(goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []goredis.Cmder) error {
-		return h.pool.do(ctx, false, func(ctx context.Context, client *goredis.Client) error {
-			_, err := client.Pipelined(ctx, func(p goredis.Pipeliner) error { return p.BatchProcess(ctx, cmds...) })
+		return h.pool.do(ctx, false, func(ctx context.Context, c *conn) error {
+			_, err := c.client.Pipelined(ctx, func(p goredis.Pipeliner) error { return p.BatchProcess(ctx, cmds...) })
 			return err
 		})
 	}

@@ -47,6 +47,9 @@ func (s *Script) Run(keys int, args ...any) Request {
 // the connection broke after its answer, but before that of another request.
 type Request struct {
 	*goredis.Cmd
+	// UserKeys says that the keys are the application's, so the client's hooks may rewrite them.
+	UserKeys bool
+
 	source any // of the script
 }
 
@@ -61,23 +64,33 @@ func (Request) NoRetry() bool { return true }
 
 // Send sends the requests together on one connection, or on one to each server of a
 // Cluster, and waits for the answers. It sends nothing again that may have been carried out.
+// A request fails with ErrUnsupported if a hook of the client changes its arguments.
 func Send(ctx context.Context, client goredis.UniversalClient, requests ...*Request) {
-	send(ctx, client, len(requests) > 1, requests)
+	send(ctx, client, sendMode{pipelined: len(requests) > 1}, requests)
 }
 
 // SendPipelined is like Send, but sends even a single request as a pipeline. go-redis has a
 // separate pool for pipelines, which the application's blocking commands do not exhaust.
 func SendPipelined(ctx context.Context, client goredis.UniversalClient, requests ...*Request) {
-	send(ctx, client, true, requests)
+	send(ctx, client, sendMode{pipelined: true}, requests)
 }
 
-func send(ctx context.Context, client goredis.UniversalClient, pipelined bool, requests []*Request) {
+type sendMode struct {
+	pipelined bool // even a single request
+	hookless  bool // the client is known to have no hooks
+}
+
+func send(ctx context.Context, client goredis.UniversalClient, mode sendMode, requests []*Request) {
 	for _, r := range requests { // they may have been sent before
 		r.SetVal(nil)
 		r.SetErr(nil)
 	}
+	var originals []any
+	if !mode.hookless {
+		originals = exposeArgs(requests)
+	}
 	var err error
-	if !pipelined {
+	if !mode.pipelined {
 		err = client.Process(ctx, requests[0])
 	} else {
 		pipeline := client.Pipeline()
@@ -94,9 +107,12 @@ func send(ctx context.Context, client goredis.UniversalClient, pipelined bool, r
 			r.SetErr(cmp.Or(err, errNoReply))
 		}
 	}
+	if !mode.hookless {
+		restoreArgs(requests, originals)
+	}
 	Missed(ctx, client, requests[0].Err())
 	if slices.ContainsFunc(requests, (*Request).isUnknown) {
-		sendSources(ctx, client, pipelined, requests)
+		sendSources(ctx, client, mode, requests)
 	}
 }
 
@@ -121,7 +137,7 @@ func (r *Request) isUnknown() bool {
 
 // sendSources sends the source of each script that the server does not know, and again the
 // WAIT for all requests, if the last is one.
-func sendSources(ctx context.Context, client goredis.UniversalClient, pipelined bool, requests []*Request) {
+func sendSources(ctx context.Context, client goredis.UniversalClient, mode sendMode, requests []*Request) {
 	var again []*Request
 	for _, r := range requests {
 		if r.isUnknown() {
@@ -131,11 +147,11 @@ func sendSources(ctx context.Context, client goredis.UniversalClient, pipelined 
 	}
 	last := requests[len(requests)-1]
 	if last.Args()[0] != "wait" {
-		send(ctx, client, pipelined, again)
+		send(ctx, client, mode, again)
 		return
 	}
 	before, _ := last.Val().(int64) // how many replicas have what was done the first time
-	Send(ctx, client, append(again, last)...)
+	send(ctx, client, mode, append(again, last))
 	if n, ok := last.Val().(int64); ok && n > before {
 		last.SetVal(before)
 	}

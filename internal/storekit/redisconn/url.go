@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -28,6 +29,7 @@ type Access struct {
 	Plain          string          // the scheme without TLS
 	Unix           bool            // the address is the path of a Unix socket
 	tuning         goredis.Options // as parsed by go-redis; Options picks the safe fields
+	dialer         *dialer.Dialer  // see OpenDialer
 }
 
 // ParseAccess reads the URL's user and path, the parameters ca, cert and key, and those of
@@ -151,19 +153,20 @@ func expectedValue(rawURL string) string {
 
 // Options returns the options of a client that sends each request once and obeys deadlines.
 // dial is the default timeout for a new connection, without its DNS look-up, and io that for a reply.
+// Call OpenDialer before such a client connects.
 func (a *Access) Options(dial, io time.Duration) goredis.UniversalOptions {
 	t := &a.tuning
 	dial = cmp.Or(max(t.DialTimeout, 0), dial) // a URL cannot disable a timeout
 	read := cmp.Or(max(t.ReadTimeout, 0), io)
 	return goredis.UniversalOptions{
 		ClientName: t.ClientName, PoolFIFO: t.PoolFIFO, PoolTimeout: max(t.PoolTimeout, 0), MaxIdleConns: min(max(t.MaxIdleConns, 0), maxPoolSize),
-		ConnMaxIdleTime: capped(maxIdleTime, t.ConnMaxIdleTime), // firewalls drop idle connections silently
+		ConnMaxIdleTime: t.ConnMaxIdleTime,
 		ConnMaxLifetime: max(t.ConnMaxLifetime, 0), ConnMaxLifetimeJitter: max(t.ConnMaxLifetimeJitter, 0),
 		DB: a.DB, Username: a.User, Password: a.Password, PoolSize: a.PoolSize,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return checked(a.dial(ctx, network, addr, dial))
 		},
-		DialTimeout:      lookupTimeout + dial,
+		DialTimeout:      dialer.CallbackTimeout + dial,
 		PipelinePoolSize: -1, // a second pool would exceed PoolSize
 		DialerRetries:    1,
 		ReadTimeout:      read,
