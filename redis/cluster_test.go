@@ -140,8 +140,18 @@ func TestCluster(t *testing.T) {
 		must(t, reads.Take(ctx))
 		stay = moveSlot(t, c, s1.entry(reads).keys.Lock)
 		must(t, reads.Renew(ctx))
-		stay()
 		must(t, reads.Free(ctx))
+		stay()
+
+		reads = s1.claim("read")
+		reads.Others = driver.Any
+		must(t, reads.Take(ctx))
+		writes := s2.enqueue(t, "read")
+		stay = moveSlot(t, c, s1.entry(reads).keys.Lock)
+		must(t, reads.Free(ctx))
+		within(t, 10*time.Second, "the writer's turn", func() bool { return writes.Take(ctx) == nil })
+		must(t, writes.Free(ctx))
+		stay()
 	})
 
 	t.Run("a slot moves under a lock", func(t *testing.T) {

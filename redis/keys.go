@@ -11,26 +11,29 @@ import (
 
 // The keys of a lock are defined by redisconn.Keyspace, and the token counters in token.go.
 
-// isSlotMigrating reports whether to ask once more by the lock's key alone. While a Cluster moves a
+// isSlotMigrating reports whether to ask once more without the keys of the queue. While a Cluster moves a
 // hash slot it refuses scripts whose keys are not all on one side. The keys of the queue are
-// on neither if nobody waits. Tokens, and locks with several holders, need more than one key.
+// on neither if nobody waits. Tokens, and grants of locks with several holders, need keys that may be missing.
 func (s *store) isSlotMigrating(c *driver.Claim, err error) bool {
-	if err == nil || !goredis.HasErrorPrefix(err, "TRYAGAIN") || c.Others > 0 {
+	if err == nil || !goredis.HasErrorPrefix(err, "TRYAGAIN") {
 		return false
 	}
 	if c.Op == driver.Free {
 		return !c.Data.(*claimState).unanswered
 	}
-	return s.counters == nil
+	return s.counters == nil && c.Others == 0
 }
 
-// retryWithLockKey repeats a request by the lock's key alone: see isSlotMigrating.
+// retryWithLockKey repeats a request without the keys of the queue: see isSlotMigrating.
 func (s *store) retryWithLockKey(ctx context.Context, c *driver.Claim, x *exchange) {
 	e := c.Data.(*claimState)
-	if c.Op == driver.Take {
+	switch {
+	case c.Op == driver.Take:
 		x.ttl = redisconn.NewLife(c.TTL, c.Sent)
 		x.Request = x.setRequest(c, e)
-	} else {
+	case c.Others > 0:
+		x.Request = s.releaseSharedRequest(c, e, []any{&e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders()})
+	default:
 		x.Request = releaseScript.Run(1, &e.keys.Lock, &c.ID, &s.channels, s.listeners(), c.Keep.Milliseconds())
 	}
 	replicaErr := s.send(ctx, []*driver.Claim{c}, []*redisconn.Request{&x.Request})

@@ -15,7 +15,7 @@ func (s *store) releaseRequest(c *driver.Claim) redisconn.Request {
 		s.sub.Leave(c.ID)
 	}
 	if c.Others > 0 {
-		return s.releaseSharedRequest(c, e)
+		return s.releaseSharedRequest(c, e, e.sharedKeys())
 	}
 	args := append(make([]any, 0, 9), &e.keys.Lock, &e.keys.Queue, &e.keys.Waiters)
 	if e.unanswered {

@@ -60,8 +60,7 @@ end
 return token
 `)
 
-// renewScript renews locks, and never shortens one: a request may come late. Its source is
-// always sent: if the server is far away, there is only time for one round trip.
+// renewScript renews locks, and never shortens one: a request may come late.
 //
 // KEYS locks
 // ARGV id and ttl in ms, of each
@@ -86,7 +85,7 @@ for i, key in ipairs(KEYS) do
   end
 end
 return answers
-`).Whole()
+`)
 
 // replicaCheck tells a replica by a write that changes nothing, and is then the refusal. After a
 // failover a connection may still lead to the old master, which may lack a lock that the new

@@ -33,9 +33,14 @@ local foreign = type(held) == 'table' and held -- the error of a key that is not
 held = not foreign and held
 local shared = held and string.find(held, '^%* [0r] ')
 
--- at returns the holder at a place in the order of their ends, and the time of its end.
+-- at returns the holder at a place in the order of their ends, and the time of its end. In a
+-- migrating hash slot, reading a key that the script has emptied is an error.
 local function at(place)
-  return unpack(redis.call('ZRANGE', KEYS[4], place, place, 'WITHSCORES'))
+  local reply = redis.pcall('ZRANGE', KEYS[4], place, place, 'WITHSCORES')
+  if reply.err and not string.find(reply.err, 'non local key', 1, true) then
+    reply = redis.call('ZRANGE', KEYS[4], place, place, 'WITHSCORES')
+  end
+  return unpack(reply)
 end
 
 if shared then
@@ -123,6 +128,10 @@ local function admit(n, room)
 end
 `
 
+// allowWrites is a write that changes nothing. A server that is out of memory refuses a script
+// only if its first write may use more, so a holder keeps its lock there.
+const allowWrites = `redis.call('ZREM', KEYS[4], '')`
+
 var anyOthers = strconv.Itoa(driver.Any)
 
 // acquireSharedScript is acquireScript for a lock that several may hold. It counts the holders and
@@ -186,6 +195,7 @@ if not mine then
   local key = KEYS[4]
   return ` + replicaCheck + ` or 0
 end
+` + allowWrites + `
 redis.call('ZADD', KEYS[4], math.max(now + ttl, mine), me)
 mark()
 return 1
@@ -194,6 +204,7 @@ return 1
 // releaseSharedScript is releaseScript for a lock that several may hold. The last holder to leave,
 // or a waiter that gives up an offer, passes the lock on like a holder that had it alone.
 //
+// KEYS may have the lock's key in place of the queue's: see isSlotMigrating.
 // ARGV as of releaseScript, then others, owner, slot.
 var releaseSharedScript = redisconn.NewScript(`
 local id, channels, listeners, keep, ttl, others, owner, slot = unpack(ARGV)
@@ -205,6 +216,7 @@ if slot == '' and others ~= '` + anyOthers + `' then
 end
 local mine = expiry(member('')) or expiry(member('+'))
 if mine and keep ~= '0' then
+  ` + allowWrites + `
   redis.call('ZADD', KEYS[4], now + keep, member('+'))
   redis.call('ZREM', KEYS[4], member(''))
   mark()
@@ -222,7 +234,7 @@ if mine then
 elseif held and string.sub(held, 1, #id + 1) == id .. ' ' then
   mine = true
   pass()
-else
+elseif KEYS[2] ~= KEYS[1] then
   leave(id)
 end
 ` + voiding + `return mine and 0 or -1

@@ -16,8 +16,8 @@ func (s *store) acquireSharedRequest(c *driver.Claim, e *claimState, x *exchange
 		&c.ID, &c.Owner, &x.ttl, s.channelFor(c, e), offerTTL(c).Milliseconds(), c.Others, &s.channels, s.listeners())...)
 }
 
-func (s *store) releaseSharedRequest(c *driver.Claim, e *claimState) redisconn.Request {
-	args := e.sharedKeys()
+func (s *store) releaseSharedRequest(c *driver.Claim, e *claimState, keys []any) redisconn.Request {
+	args := keys
 	if e.unanswered {
 		args = append(args, e.keys.Void())
 	}

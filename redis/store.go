@@ -46,11 +46,6 @@ func (s *store) Traits() driver.Traits {
 	if s.counters != nil {
 		t.Fencing = driver.FencingVolatile
 	}
-	if s.cluster {
-		// Do not let claims share a call, or wait for one: the node of another claim may be
-		// down.
-		t.Batch, t.Calls = 1, 1<<30
-	}
 	return t
 }
 

@@ -150,7 +150,7 @@ return 1
 `)
 
 // revokeSharedScript removes a reader or slot holder that has released the lock, and that
-// only MinHold keeps.
+// only MinHold keeps. For the id "*" it removes a mark that has no holders.
 //
 // KEYS lock, holders
 // ARGV id
@@ -160,19 +160,20 @@ var revokeSharedScript = NewScript(`
 if string.sub(redis.call('GET', KEYS[1]) or '', 1, 2) ~= '* ' then
   return 0
 end
-for _, holder in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
+local holders = redis.call('ZRANGE', KEYS[2], 0, -1)
+for _, holder in ipairs(holders) do
   local id, released = string.match(holder, '^(%S+) [%d#]+(%+?)')
   if id == ARGV[1] then
     if released == '' then
       return -1
     end
     redis.call('ZREM', KEYS[2], holder)
-    local t, expires = redis.call('TIME'), redis.call('ZRANGE', KEYS[2], -1, -1, 'WITHSCORES')[2]
+    local t, expires = redis.call('TIME'), #holders > 1 and redis.call('ZRANGE', KEYS[2], -1, -1, 'WITHSCORES')[2]
     redis.call('PEXPIRE', KEYS[1], expires and expires - t[1] * 1000 - math.floor(t[2] / 1000) or 0)
     return 1
   end
 end
-return 0
+return ARGV[1] == '*' and #holders == 0 and redis.call('DEL', KEYS[1]) or 0
 `)
 
 // Revoke marks the lock of a holder as taken away.

@@ -20,17 +20,20 @@ import (
 type Script struct {
 	verb, name any // how a request names it: EVALSHA and its digest, or EVAL and its source
 	source     any // a string, boxed once
+	whole      *Script
 }
 
 // NewScript returns the script with this source.
 func NewScript(source string) *Script {
 	sum := sha1.Sum([]byte(source)) //nolint:gosec // as above
-	return &Script{"evalsha", hex.EncodeToString(sum[:]), source}
+	whole := &Script{verb: "eval", name: source, source: source}
+	whole.whole = whole
+	return &Script{"evalsha", hex.EncodeToString(sum[:]), source, whole}
 }
 
 // Whole returns the same script, but its requests have the source, not the digest: a digest
 // that the server does not know costs another round trip.
-func (s *Script) Whole() *Script { return &Script{"eval", s.source, s.source} }
+func (s *Script) Whole() *Script { return s.whole }
 
 // Run returns a request that runs the script. The first of args are its KEYS; keys is their
 // number.
