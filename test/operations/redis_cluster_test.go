@@ -1,0 +1,131 @@
+//go:build linux
+
+package operations
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
+)
+
+func init() {
+	on := named("redis-cluster")
+	define(
+		Action{Operation: Switchover, On: on, Takes: 40 * time.Second, Do: func(c *Cell) { clusterPromote(c) }},
+		Action{Operation: Failover, On: on, Takes: 40 * time.Second, Do: func(c *Cell) { clusterPromote(c, "takeover") }},
+		Action{Operation: NewMember, On: on, Takes: 30 * time.Second, Do: clusterAddMaster},
+		Action{Operation: Resharding, On: on, Takes: 50 * time.Second, Do: clusterReshard},
+		Action{
+			Operation: Resharding, Variant: "replicas", On: on, Takes: 50 * time.Second, Do: clusterReshard,
+			Options: catalog.Options{Rights: []string{"+wait"}},
+			Prepare: func(c *Cell) {
+				c.Store.URL, c.Store.FencedURL = catalog.WithQuery(c.Store.URL, "replicas=1"), catalog.WithQuery(c.Store.FencedURL, "replicas=1")
+				redisDo(c, redisAdmin(c).Masters, "acl", "setuser", catalog.FencedUser, "+wait")
+			},
+		},
+	)
+	const splitBrain = "With TAKEOVER the old master accepts writes for a moment, which the new one lacks. Plain CLUSTER FAILOVER is safe."
+	except(
+		Exception{On: on, In: []Operation{Failover}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: splitBrain},
+		Exception{On: on, In: []Operation{Failover}, Outcome: LocksLost, Maybe: true, Because: splitBrain},
+	)
+}
+
+// clusterPromote makes each replica the master, with an option of CLUSTER FAILOVER.
+func clusterPromote(c *Cell, option ...any) {
+	r := redisAdmin(c)
+	for i := range r.Replicas {
+		redisDo(c, r.Replicas[i:i+1], append([]any{"cluster", "failover"}, option...)...)
+		redisAwaitInfo(c, r.Masters[i], "role:slave")
+		c.AwaitRenewals()
+	}
+}
+
+// clusterMigration is the move of one hash slot.
+type clusterMigration struct {
+	slot     int64
+	from, to *goredis.Client
+}
+
+// clusterBeginMigrations begins to move each hash slot that has keys, from the master with an index
+// to its target.
+func clusterBeginMigrations(c *Cell, target func(i int) *testserver.Redis) (all []clusterMigration) {
+	ctx := c.Bounded()
+	for i, master := range redisAdmin(c).Masters {
+		from, to := redisClient(c, master), redisClient(c, target(i))
+		keys, err := from.Keys(ctx, "*").Result()
+		c.Must(err)
+		for _, key := range keys {
+			if m := (clusterMigration{from.ClusterKeySlot(ctx, key).Val(), from, to}); !slices.Contains(all, m) {
+				all = append(all, m)
+			}
+		}
+	}
+	for _, m := range all {
+		c.Must(m.to.Do(ctx, "cluster", "setslot", m.slot, "importing", m.from.ClusterMyID(ctx).Val()).Err())
+		c.Must(m.from.Do(ctx, "cluster", "setslot", m.slot, "migrating", m.to.ClusterMyID(ctx).Val()).Err())
+	}
+	c.Note("%d hash slots migrate", len(all))
+	return all
+}
+
+func (m clusterMigration) moveKeys(c *Cell) {
+	ctx := c.Bounded()
+	host, port, _ := strings.Cut(m.to.Options().Addr, ":")
+	keys, err := m.from.ClusterGetKeysInSlot(ctx, int(m.slot), 100).Result()
+	c.Must(err)
+	args := []any{"migrate", host, port, "", 0, 10_000, "keys"}
+	for _, key := range keys {
+		args = append(args, key)
+	}
+	if len(keys) > 0 {
+		c.Must(m.from.Do(ctx, args...).Err())
+	}
+}
+
+func (m clusterMigration) finish(c *Cell) {
+	ctx := c.Bounded()
+	m.moveKeys(c)
+	id := m.to.ClusterMyID(ctx).Val()
+	c.Must(m.to.Do(ctx, "cluster", "setslot", m.slot, "node", id).Err())
+	c.Must(m.from.Do(ctx, "cluster", "setslot", m.slot, "node", id).Err())
+}
+
+// clusterReshard moves the locks to the next master. The migration outlasts their TTL.
+func clusterReshard(c *Cell) {
+	masters := redisAdmin(c).Masters
+	all := clusterBeginMigrations(c, func(i int) *testserver.Redis { return masters[(i+1)%len(masters)] })
+	c.AwaitRenewals()
+	for _, m := range all {
+		m.moveKeys(c)
+	}
+	time.Sleep(redisFaultTime)
+	for _, m := range all {
+		m.finish(c)
+	}
+}
+
+// clusterAddMaster moves the locks to a new master.
+func clusterAddMaster(c *Cell) {
+	r := redisAdmin(c)
+	added := testserver.NeedRedis(c, r.Options)
+	for _, node := range slices.Concat(r.Masters, r.Replicas) {
+		redisDo(c, []*testserver.Redis{node}, "cluster", "meet", added.Host(), added.Port())
+	}
+	for _, node := range append(slices.Clone(r.Masters), added) {
+		client := redisClient(c, node)
+		c.Await("each master to know all nodes", func() bool {
+			nodes := client.ClusterNodes(c.Context()).Val()
+			return strings.Count(nodes, "\n") == len(r.Masters)+len(r.Replicas)+1 && !strings.Contains(nodes, "handshake") &&
+				strings.Contains(client.ClusterInfo(c.Context()).Val(), "cluster_state:ok")
+		})
+	}
+	for _, m := range clusterBeginMigrations(c, func(int) *testserver.Redis { return added }) {
+		m.finish(c)
+	}
+}

@@ -1,0 +1,86 @@
+//go:build linux
+
+package operations
+
+import (
+	"errors"
+	"net"
+	"time"
+
+	"github.com/interlock-go/lock/internal/testrig/testserver"
+)
+
+func init() {
+	on := named("redis-sentinel")
+	define(
+		Action{Operation: Switchover, On: on, Takes: 30 * time.Second, Do: sentinelSwitchOver},
+		Action{Operation: Failover, On: on, Takes: 40 * time.Second, Do: sentinelFailOver},
+		Action{Operation: SilentMember, Variant: "host", On: on, Takes: 40 * time.Second, Do: sentinelPauseHost},
+		Action{Operation: NewMember, On: on, Takes: time.Minute, Do: sentinelReplaceMaster},
+	)
+	const splitBrain = "After SENTINEL FAILOVER the old master accepts writes for a moment, which the new one lacks. Pause its writes first."
+	except(
+		Exception{On: on, In: []Operation{Failover}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: splitBrain},
+		Exception{On: on, In: []Operation{Failover}, Outcome: LocksLost, Maybe: true, Because: splitBrain},
+		Exception{
+			On: on, In: []Operation{NameMoves}, Outcome: OldAddress, Maybe: true,
+			Because: "Sentinels name the master by its IP address, which a host name does not change.",
+		},
+	)
+}
+
+// sentinelPromote orders a failover, and returns the new master when all Sentinels name it.
+func sentinelPromote(c *Cell) (host, port string) {
+	r := redisAdmin(c)
+	first := redisClient(c, r.Sentinels[0])
+	c.Await("a replica that the Sentinel can promote", func() bool {
+		return first.Do(c.Context(), "sentinel", "failover", testserver.SentinelMaster).Err() == nil
+	})
+	c.Must(first.Close())
+	for _, sentinel := range r.Sentinels {
+		client := redisClient(c, sentinel)
+		c.Await("a Sentinel to name the new master", func() bool {
+			addr, err := client.Do(c.Context(), "sentinel", "get-master-addr-by-name", testserver.SentinelMaster).StringSlice()
+			if err == nil {
+				host, port = addr[0], addr[1]
+			}
+			return err == nil && net.JoinHostPort(host, port) != r.Masters[0].Addr()
+		})
+		c.Must(client.Close())
+	}
+	return host, port
+}
+
+// sentinelSwitchOver has the steps of docs/backends/redis.md.
+func sentinelSwitchOver(c *Cell) {
+	old := redisAdmin(c).Masters
+	redisDo(c, old, "client", "pause", 60_000, "write")
+	host, port := sentinelPromote(c)
+	redisDo(c, old, "replicaof", host, port)
+	redisDo(c, old, "client", "unpause")
+}
+
+func sentinelFailOver(c *Cell) {
+	sentinelPromote(c)
+	redisAwaitInfo(c, redisAdmin(c).Masters[0], "role:slave")
+}
+
+// sentinelPauseHost stops the master and a Sentinel, as when one host has both.
+func sentinelPauseHost(c *Cell) {
+	r := redisAdmin(c)
+	c.Must(errors.Join(r.Masters[0].Pause(), r.Sentinels[0].Pause()))
+	c.AwaitRenewals()
+	c.CheckNewLocks()
+	c.Must(errors.Join(r.Masters[0].Resume(), r.Sentinels[0].Resume()))
+}
+
+// sentinelReplaceMaster makes a new server the master, and ends the old one and a Sentinel.
+func sentinelReplaceMaster(c *Cell) {
+	r := redisAdmin(c)
+	redisDo(c, r.Replicas, "config", "set", "replica-priority", 0)
+	added := redisAddReplica(c)
+	time.Sleep(22 * time.Second) // Sentinels read the master's INFO every 10 s, and then the replica's
+	sentinelSwitchOver(c)
+	redisAwaitInfo(c, added, "role:master")
+	c.Must(errors.Join(r.Masters[0].Kill(), r.Sentinels[0].Kill()))
+}
