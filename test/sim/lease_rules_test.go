@@ -165,6 +165,35 @@ func TestLeaseVoidsLateWrite(t *testing.T) {
 	ask(t, s, &driver.Claim{ID: "next"}, driver.Take, driver.Granted)
 }
 
+// unconfirmedWrites applies each write, and then calls outcome if that is set.
+type unconfirmedWrites struct {
+	*records
+	outcome func() error
+}
+
+func (u *unconfirmedWrites) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
+	receipts, err := u.records.Write(ctx, changes)
+	if u.outcome != nil {
+		err = u.outcome()
+	}
+	return receipts, err
+}
+
+func TestLeaseRenew_NeedsConfirmedWrite(t *testing.T) {
+	storage := &unconfirmedWrites{records: newRecords(time.Microsecond)}
+	s, c := leaseStore(storage), &driver.Claim{ID: "holder"}
+	ask(t, s, c, driver.Take, driver.Granted)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	storage.outcome = func() error { cancel(); return nil }
+	c.Op, c.TTL, c.Sent, c.Answer = driver.Renew, time.Hour, driver.Now(), driver.Answer{}
+	if s.Do(ctx, []*driver.Claim{c}); c.State != driver.Unknown {
+		t.Errorf("a write that returned after its ctx had ended: %+v", c.Answer)
+	}
+	storage.outcome = func() error { return driver.ErrUnavailable }
+	ask(t, s, c, driver.Renew, driver.Unknown) // although the record shows the hour
+}
+
 func TestLeaseRecordStaysBounded(t *testing.T) {
 	storage := newRecords(time.Microsecond)
 	s := leaseStore(storage)

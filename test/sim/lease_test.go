@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"regexp"
 	"strconv"
 	"sync"
@@ -24,6 +25,9 @@ type records struct {
 	revision int64
 	byKey    map[string]lease.Snapshot
 	changed  chan struct{} // closed by the next write
+
+	// standby has the records as they were when the synchronous standby was cut off; nil while it is not.
+	standby map[string]lease.Snapshot
 }
 
 func newRecords(resolution time.Duration) *records {
@@ -44,6 +48,15 @@ func (r *records) Read(_ context.Context, keys []string) (snapshots []lease.Snap
 }
 
 func (r *records) Write(_ context.Context, changes []lease.Change) ([]lease.Receipt, error) {
+	return r.write(changes).receipts, nil
+}
+
+type commit struct {
+	receipts   []lease.Receipt
+	replicated bool
+}
+
+func (r *records) write(changes []lease.Change) commit {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	receipts := make([]lease.Receipt, len(changes))
@@ -63,7 +76,7 @@ func (r *records) Write(_ context.Context, changes []lease.Change) ([]lease.Rece
 	}
 	close(r.changed)
 	r.changed = make(chan struct{})
-	return receipts, nil
+	return commit{receipts, r.standby == nil}
 }
 
 func (r *records) Close() error { return nil }
@@ -77,6 +90,22 @@ func (r *records) deleteUnused() {
 			delete(r.byKey, key)
 		}
 	}
+}
+
+// cutOffStandby makes writes visible that cannot be confirmed. After the given time the standby is
+// promoted, and they are lost.
+func (r *records) cutOffStandby(d time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.standby != nil {
+		return
+	}
+	r.standby = maps.Clone(r.byKey)
+	time.AfterFunc(d, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.byKey, r.standby = r.standby, nil
+	})
 }
 
 // remoteRecords is one client's way to the records, over the world's network.
@@ -118,7 +147,17 @@ func (r remoteRecords) Write(ctx context.Context, changes []lease.Change) ([]lea
 		go roundTrip(ctx, r.w, 2, func() ([]lease.Receipt, error) { return r.records.Write(ctx, changes) })
 		return nil, driver.ErrUnavailable
 	}
-	receipts, err := roundTrip(ctx, r.w, 1, func() ([]lease.Receipt, error) { return r.records.Write(ctx, changes) })
+	if r.w.chance(1) && r.w.chance(50) {
+		r.cutOffStandby(r.w.upTo(6 * time.Second))
+	}
+	c, err := roundTrip(ctx, r.w, 1, func() (commit, error) { return r.write(changes), nil })
+	receipts := c.receipts
+	if err == nil && !c.replicated && r.flaw != "a write is confirmed without the standby" {
+		if r.w.chance(50) { // somebody ends the wait early
+			return nil, driver.ErrUnavailable
+		}
+		<-ctx.Done() // the driver cancels the wait, and the server reports success
+	}
 	for i := range receipts {
 		if changes[i].Renewal && r.w.chance(5) {
 			receipts[i] = lease.Receipt{}
@@ -174,9 +213,10 @@ func TestLeaseSimulator(t *testing.T) { simulate(t, leaseStores) }
 
 func TestLeaseSimulatorFinds_Long(t *testing.T) {
 	for flaw, says := range map[string]string{
-		"a write ignores the version":          "hold|token|is free, and|one slot|no longer held",
-		"a deleted record restarts its tokens": "token",
-		"the clock is coarser than it says":    "hold|token|one slot",
+		"a write ignores the version":              "hold|token|is free, and|one slot|no longer held",
+		"a write is confirmed without the standby": "hold|token|one slot",
+		"a deleted record restarts its tokens":     "token",
+		"the clock is coarser than it says":        "hold|token|one slot",
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			n, w := play(t, leaseStores, flaw, 0, time.Now().Add(3*time.Minute))

@@ -11,6 +11,8 @@ import (
 type claimState struct {
 	// last is the version that the claim saw or wrote last.
 	last atomic.Pointer[view]
+	// confirmed is the Until of the claim's entry in a write that the storage has confirmed.
+	confirmed atomic.Int64
 
 	// Only Take writes these.
 	wrote    bool           // the record may have an entry of the claim

@@ -112,17 +112,24 @@ func (s *Store) write(ctx context.Context, updates []*update) {
 	}
 	sent := driver.Now()
 	receipts, err := s.backend.Write(ctx, changes)
+	if err == nil && ctx.Err() != nil {
+		err = fmt.Errorf("%w: the write was not confirmed in time: %w", driver.ErrUnavailable, ctx.Err())
+	}
 	for i, u := range updates {
-		switch base := u.edit.base; {
+		base := u.edit.base
+		if base.version == "" {
+			s.sweeps.start() // also after an error: unused records may have filled the storage
+		}
+		switch {
 		case errors.Is(err, ErrConflict):
 		case err != nil:
 			if base.version != "" && !errors.Is(err, lock.ErrRefused) {
 				u.noteWrite(base, err)
 			}
 			u.fail(err)
-		case base.version == "":
-			s.sweeps.start()
-		case receipts[i].Version != "":
+		case receipts[i].Err != nil:
+			u.fail(receipts[i].Err)
+		case base.version != "" && receipts[i].Version != "":
 			v := &view{Record: u.edit.Record, version: receipts[i].Version, now: base.now, sent: base.sent}
 			if !receipts[i].Now.IsZero() {
 				v.now, v.sent = receipts[i].Now, sent
@@ -142,6 +149,9 @@ func areRenewals(claims []*driver.Claim) bool {
 // noteWrite records in the claims that a write to base was applied, or may be.
 func (u *update) noteWrite(base *view, err error) {
 	for _, c := range u.claims {
+		if i := indexOf(u.edit.Holders, c.ID); i >= 0 && err == nil {
+			stateOf(c).confirmed.Store(u.edit.Holders[i].Until)
+		}
 		if c.Op == driver.Take && (c.State == driver.Granted || c.State == driver.Queued) {
 			state := stateOf(c)
 			state.wrote = true

@@ -3,7 +3,7 @@
 // slots, the queue of waiters, Inspect and Break are all here.
 //
 // Each lock is one [Record] with its holders and waiters. Every operation reads it, edits
-// it and writes it back, and starts over after a conflict. Three rules make that safe:
+// it and writes it back, and starts over after a conflict. Four rules make that safe:
 //
 //   - An entry ends at a time on the storage's clock. Its writer adds the TTL to an upper
 //     bound of that clock, and others compare with a lower bound.
@@ -11,6 +11,9 @@
 //     write voids it.
 //   - A record is created empty, and only then claimed. So a late create takes no lock, and
 //     a token never comes from a time when the record did not exist.
+//   - Only a write that was confirmed in time proves that a claim has the lock. Reads may show
+//     other writes too, which a failover loses: Postgres commits a write that is canceled
+//     while it waits for a synchronous standby, and reports success.
 package lease
 
 import (
@@ -64,6 +67,7 @@ type Change struct {
 type Receipt struct {
 	Version string    // the new one; "" after a conflict. It does not matter for a create
 	Now     time.Time // as in Snapshot; zero if the storage does not tell
+	Err     error     // why this change was not applied, if another attempt is futile for now
 }
 
 // Lister is a [Backend] that supports lock.List.

@@ -12,7 +12,7 @@ func (e *edit) renew(c *driver.Claim) driver.Answer {
 		return driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 	case e.Holders[i].Revoked:
 		return driver.Answer{State: driver.Gone, Err: driver.ErrRevoked}
-	case e.Holders[i].Until >= e.latestAt(c.Sent)+ceilMillis(c.TTL):
+	case min(e.Holders[i].Until, stateOf(c).confirmed.Load()) >= e.latestAt(c.Sent)+ceilMillis(c.TTL):
 		// A later renewal has done the work. Another write would only conflict with the next.
 		return driver.Answer{State: driver.Granted, Token: e.Holders[i].Token, Slot: e.Holders[i].Slot}
 	default:
