@@ -2,15 +2,16 @@ package mysql
 
 import (
 	"context"
-	sqldriver "database/sql/driver"
-	"errors"
+	"database/sql"
 	"fmt"
 	"maps"
+	"net"
 
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 )
 
@@ -29,21 +30,36 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	config.InterpolateParams, config.Collation = true, ""
 	params := map[string]string{}
 	maps.Copy(params, config.Params)
-	params["autocommit"], config.Params = "1", params
-	connector, err := client.NewConnector(config)
-	if err != nil {
+	params["autocommit"], params["innodb_lock_wait_timeout"], config.Params = "1", "1", params
+	if _, err := client.NewConnector(config); err != nil {
 		return nil, fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
 	}
-	return leasetable.Open(ctx, leasetable.NewPool(tableConnector{connector}, tableConns), leasetable.MySQL, o)
+	dialer := attachDialer(config, nil)
+	return leasetable.Open(ctx, leasetable.Source{
+		Size: tableConns, Close: dialer.Close, Permanent: isPermanent,
+		Connect:   func(ctx context.Context) (leasetable.Conn, error) { return connectTable(ctx, config.Clone()) },
+		OpenError: func(err error) error { return errclass.Classify(err, isSetupMistake) },
+	}, leasetable.MySQL, o)
 }
 
-// tableConnector marks the failed logins that a retry cannot mend.
-type tableConnector struct{ sqldriver.Connector }
-
-func (c tableConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
-	conn, err := c.Connector.Connect(ctx)
-	if err != nil && !errors.Is(classifyError(err), driver.ErrUnavailable) {
-		return nil, fmt.Errorf("%w: %w", lock.ErrRefused, err)
+// connectTable makes one connection. It changes config.
+func connectTable(ctx context.Context, config *client.Config) (leasetable.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	var c leasetable.SQLConn
+	dial := config.DialFunc
+	config.DialFunc = func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
+		c.Net, err = dial(ctx, network, addr)
+		return c.Net, err
 	}
-	return conn, err
+	connector, err := client.NewConnector(config)
+	if err != nil {
+		return nil, err
+	}
+	c.DB = sql.OpenDB(connector)
+	if c.Conn, err = c.DB.Conn(ctx); err != nil {
+		_ = c.DB.Close() // it has no connection
+		return nil, err
+	}
+	return c, nil
 }

@@ -3,9 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
@@ -62,29 +60,14 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 }
 
 func newTableStore(ctx context.Context, config *pgxpool.Config, o leasetable.Options) (driver.Store, error) {
-	config.MaxConns, config.MinConns, config.MinIdleConns = tableConns, 0, 0
-	config.MaxConnLifetime, config.MaxConnLifetimeJitter = leasetable.ConnLifetime, leasetable.ConnLifetime/10
-	config.MaxConnIdleTime, config.HealthCheckPeriod = leasetable.ConnIdleTime, leasetable.ConnIdleTime/3
-	config.PingTimeout = time.Second
-	config.ConnConfig.DefaultQueryExecMode, config.ConnConfig.StatementCacheCapacity = pgx.QueryExecModeExec, 256
-	addConnHooks(config)
-	// These hooks serve the application's requests, and may expect values in their contexts.
-	config.BeforeAcquire, config.PrepareConn, config.AfterRelease = nil, nil, nil //nolint:staticcheck // users still set BeforeAcquire
-	if config.ConnConfig.ConnectTimeout == 0 {
-		config.ConnConfig.ConnectTimeout = leasetable.ConnectTimeout
-	}
-	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), config)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
-	}
-	conn, err := pool.Acquire(ctx)
-	if err != nil {
-		go pool.Close() // it waits for the dial
-		if urltls.IsLasting(err) {
-			return nil, err
-		}
-		return nil, classifyOpenError(classifyConnectError(ctx, err))
-	}
-	conn.Release()
-	return leasetable.Open(ctx, tablePool{pool}, leasetable.Postgres, o)
+	connector := newTableConnector(config)
+	return leasetable.Open(ctx, leasetable.Source{
+		Size: tableConns, Connect: connector.connect, Close: connector.dialer.Close,
+		OpenError: func(err error) error {
+			if urltls.IsLasting(err) {
+				return err
+			}
+			return classifyOpenError(classifyConnectError(ctx, err))
+		},
+	}, leasetable.Postgres, o)
 }

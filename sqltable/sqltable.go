@@ -1,7 +1,7 @@
 // Package sqltable keeps locks as rows of a table in Postgres, MySQL, MariaDB or SQLite,
 // through your own [*sql.DB] and any driver.
 //
-//	locker, err := sqltable.New(ctx, db, sqltable.Postgres, sqltable.Options{})
+//	locker, err := sqltable.New(ctx, db, sqltable.Postgres, sqltable.Options{Table: "locks.lease"})
 //
 // # How it works
 //
@@ -70,7 +70,8 @@ func (d Dialect) Schema(o Options) (string, error) {
 type Options struct {
 	// Table has the locks: "interlock_lease" if empty. It may name a schema, as in
 	// "app.locks". The default schema is public on Postgres, whatever search_path says, and
-	// the connection's database on MySQL.
+	// the connection's database on MySQL. Prefer a schema that no migration tool manages,
+	// as in "locks.lease": such a tool may drop a table that it does not know.
 	Table string
 
 	// Prefix separates Lockers: they exclude each other only under the same Prefix.
@@ -103,7 +104,7 @@ func NewBackend(ctx context.Context, db *sql.DB, d Dialect, o Options) (driver.S
 		return nil, fmt.Errorf("sqltable: %w: the Locker keeps a connection for renewals, and db allows only one: "+
 			"raise SetMaxOpenConns, or open a second sql.DB without that limit", lock.ErrInvalid)
 	}
-	s, err := leasetable.Open(ctx, newSharedPool(db), dialect, leasetable.Options(o))
+	s, err := leasetable.Open(ctx, leasetable.Borrow(db), dialect, leasetable.Options(o))
 	if err != nil {
 		return nil, fmt.Errorf("sqltable: %w", err)
 	}

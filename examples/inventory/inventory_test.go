@@ -35,7 +35,7 @@ func TestInventory(t *testing.T) {
 		t.Run("commands", s.commands)
 	}
 	storetest.Run(t, func(t *testing.T, store *storetest.Store) { test(t, store.URL) })
-	t.Run("table", func(t *testing.T) { test(t, strings.Replace(databaseURL, "://", "+table://", 1)) })
+	t.Run("table", func(t *testing.T) { test(t, strings.Replace(databaseURL, "://", "+table://", 1)+"&table=locks.lease") })
 	t.Run("file", func(t *testing.T) { test(t, "file://"+t.TempDir()) })
 	t.Run("memory", func(t *testing.T) { test(t, "memory://inventory") })
 }

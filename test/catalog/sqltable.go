@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	_ "github.com/lib/pq"  // the driver "postgres"
 	_ "modernc.org/sqlite" // the driver "sqlite"
@@ -79,6 +80,7 @@ func postgresDBClient(driverName string) func(context.Context, string, []lock.Se
 		if err != nil {
 			return nil, nil, err
 		}
+		db.SetConnMaxLifetime(10 * time.Second) // as the page says
 		l, err := sqltable.New(ctx, db, sqltable.Postgres, sqltable.Options{}, opts...)
 		return l, dbCloser{db}, err
 	}

@@ -52,10 +52,7 @@ func TestSwitchoverKeepsLocksAndWaiters(t *testing.T) {
 		t.Errorf("a lock of a Locker that began on the old primary: %v", err)
 	}
 	expect.Within(t, time.Minute, "a renewal on the new primary", func() bool { return renewed.Confirm(bounded(t)) == nil })
-	// The first attempt meets the old primary. That the waiter gets the lock shows that a later one succeeds.
-	if err := held.Release(bounded(t)); !errors.Is(err, lock.ErrUnavailable) {
-		must(t, err)
-	}
+	must(t, held.Release(bounded(t)))
 	before, _ := held.Token()
 	if after, _ := expect.Next(t, "the waiter", waiter).Token(); after <= before {
 		t.Errorf("token %d after %d and a switchover", after, before)

@@ -36,6 +36,10 @@ func testDatabase(t *testing.T, d *database) {
 	}
 	if d.server != nil {
 		tests["rights"], tests["reserve after restart"] = d.rights, d.reserveAfterRestart
+		tests["locked row"] = d.lockedRow
+	}
+	if d.dialect == sqltable.MySQL {
+		tests["read-only for root"], tests["unknown errors"] = d.readOnlyForRoot, d.unknownErrors
 	}
 	for name, test := range tests {
 		d.exec(t, "DROP TABLE IF EXISTS interlock_lease")
@@ -100,7 +104,7 @@ func (d *database) doctor(t *testing.T) {
 		t.Errorf("Inspect without a table: %v, %v", entries, err)
 	}
 	open(t, d.url)
-	if got := findings(t, d.url); strings.Contains(got, "table") {
+	if got := findings(t, d.url); strings.Contains(got, "CREATE TABLE") || strings.Contains(got, "may not") {
 		t.Errorf("with a table: %s", got)
 	}
 }
@@ -129,8 +133,10 @@ func (d *database) rights(t *testing.T) {
 func (d *database) droppedTable(t *testing.T) {
 	l := open(t, d.url)
 	d.exec(t, "DROP TABLE interlock_lease")
-	_, err := l.Acquire(bounded(t), "name")
-	wantError(t, err, lock.ErrRefused, "CREATE TABLE")
+	_, err := l.TryAcquire(bounded(t), "name")
+	wantError(t, err, lock.ErrUnavailable, "CREATE TABLE")
+	open(t, d.url)
+	token(t, l, "name")
 }
 
 // exhaust takes all free connections of db until the test ends.

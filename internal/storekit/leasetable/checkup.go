@@ -32,9 +32,19 @@ func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	if t.volatile != "" {
 		all = append(all, checkup.Finding{
 			Grave: true, What: t.volatile, Why: "a crash can lose held locks, and tokens then depend on the clock alone",
-			Mend: "restore the database's default",
+			Mend: "make the database flush every commit: see docs/backends/sqltable.md",
 		})
 	}
-	trip, err := checkup.Trip(func() error { return t.query(ctx, func(Scanner) error { return nil }, "SELECT 1") })
+	neighbors, err := query(ctx, t, scanOne[int64], t.dialect.neighbors, t.name.schema, t.name.table)
+	if err != nil {
+		return all, err
+	}
+	if len(neighbors) > 0 && neighbors[0] > 0 {
+		all = append(all, checkup.Unchecked(
+			"whether a migration tool manages schema "+t.name.schema+", which has other data beside the locks",
+			"such a tool may refuse to run, or drop "+t.name.table+", which frees held locks",
+			"give the locks a schema or database of their own, as with table=locks.lease, or exclude them in the tool. To move a running service, see docs/migrating.md"))
+	}
+	trip, err := checkup.Trip(func() error { return t.execWithRetry(ctx, "SELECT 1") })
 	return append(all, checkup.Slow(trip, lock.DefaultTTL)...), err
 }

@@ -5,28 +5,62 @@ import (
 	"context"
 	"database/sql"
 	sqldriver "database/sql/driver"
-	"time"
+	"net"
 )
 
-// Settings of the connections that a store opens itself.
-const (
-	// ConnLifetime lets a busy store follow a host name that has moved.
-	ConnLifetime = time.Minute
-	// ConnIdleTime is longer than the default interval of renewals.
-	ConnIdleTime = 15 * time.Second
-	// ConnectTimeout leaves room for two nameservers that do not answer, which cost 5 s each.
-	ConnectTimeout = 15 * time.Second
-)
+// Source is where a store gets its connections.
+type Source struct {
+	// Connect makes a connection. It sets its own time limit: ctx ends only with the store.
+	Connect func(ctx context.Context) (Conn, error)
+	// OpenError classifies the error of the first Connect.
+	OpenError func(error) error
+	// Permanent, if not nil, reports the permanent errors of the client library.
+	Permanent func(error) bool
+	// Close is called when the store is closed.
+	Close func()
+	// Size is the most connections at a time.
+	Size int
 
-// Querier is a [*sql.DB] or a [*sql.Conn].
-type Querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	shared *sql.DB // the application's pool, if the connections are borrowed from it
 }
 
-// Query implements that method of [DB] with database/sql.
-func Query(ctx context.Context, q Querier, row func(Scanner) error, query string, args ...any) error {
-	rows, err := q.QueryContext(ctx, query, args...)
+// Borrow returns a Source on the application's pool.
+func Borrow(db *sql.DB) Source {
+	const unlimited = 1 << 20 // db has its own limit
+	return Source{shared: db, Size: unlimited, Close: func() {}, Connect: func(ctx context.Context) (Conn, error) {
+		conn, err := db.Conn(ctx)
+		return SQLConn{Conn: conn}, err
+	}}
+}
+
+// Conn runs statements, each in its own transaction. Arguments are strings and int64s.
+type Conn interface {
+	// Query calls row for each row of the result.
+	Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error
+	// Exec returns the number of rows that the statement changed.
+	Exec(ctx context.Context, statement string, args ...any) (int64, error)
+	Ping(ctx context.Context) error
+	// Broken reports whether the client has given the connection up.
+	Broken() bool
+	// Socket returns the connection of package dialer, or nil.
+	Socket() net.Conn
+	// Release closes the connection. A borrowed one goes back to its pool, unless discard is set.
+	Release(discard bool)
+}
+
+// Scanner reads the columns of one row.
+type Scanner interface{ Scan(dest ...any) error }
+
+// SQLConn implements [Conn] with database/sql.
+type SQLConn struct {
+	Conn *sql.Conn
+	Net  net.Conn
+	DB   *sql.DB // closed with Conn; nil if Conn is borrowed
+}
+
+// Query implements [Conn].
+func (c SQLConn) Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error {
+	rows, err := c.Conn.QueryContext(ctx, query, args...)
 	if err != nil {
 		return err
 	}
@@ -39,87 +73,38 @@ func Query(ctx context.Context, q Querier, row func(Scanner) error, query string
 	return cmp.Or(rows.Err(), rows.Close())
 }
 
-// Exec implements that method of [DB] with database/sql.
-func Exec(ctx context.Context, q Querier, statement string, args ...any) (int64, error) {
-	result, err := q.ExecContext(ctx, statement, args...)
+// Exec implements [Conn].
+func (c SQLConn) Exec(ctx context.Context, statement string, args ...any) (int64, error) {
+	result, err := c.Conn.ExecContext(ctx, statement, args...)
 	if err != nil {
 		return 0, err
 	}
 	return result.RowsAffected()
 }
 
-// NewPool returns a DB with up to size connections of its own.
-func NewPool(connector sqldriver.Connector, size int) DB {
-	p := &pool{size: size, late: make(chan sqldriver.Conn), Connector: connector}
-	p.life, p.cancel = context.WithCancel(context.Background())
-	p.db = sql.OpenDB(p)
-	p.db.SetMaxOpenConns(size)
-	p.db.SetMaxIdleConns(size)
-	p.db.SetConnMaxLifetime(ConnLifetime)
-	p.db.SetConnMaxIdleTime(ConnIdleTime)
-	return pooledDB{p}
-}
+// Ping implements [Conn].
+func (c SQLConn) Ping(ctx context.Context) error { return c.Conn.PingContext(ctx) }
 
-// pool is the Connector of its own db.
-type pool struct {
-	sqldriver.Connector
-	db     *sql.DB
-	size   int
-	late   chan sqldriver.Conn // connections whose callers have left
-	life   context.Context
-	cancel context.CancelFunc
-}
-
-// Connect lets a dial outlive its request and serve a later one. Otherwise a name that
-// resolves more slowly than a request times out could never be reached.
-func (p *pool) Connect(ctx context.Context) (sqldriver.Conn, error) {
-	select {
-	case conn := <-p.late:
-		return conn, nil
-	default:
-	}
-	failed := make(chan error, 1)
-	go func() {
-		ctx, cancel := context.WithTimeout(p.life, ConnectTimeout)
-		defer cancel()
-		conn, err := p.Connector.Connect(ctx)
-		if err != nil {
-			failed <- err
-			return
+// Broken implements [Conn].
+func (c SQLConn) Broken() bool {
+	return c.Conn.Raw(func(conn any) error {
+		if v, ok := conn.(sqldriver.Validator); ok && !v.IsValid() {
+			return sqldriver.ErrBadConn
 		}
-		select {
-		case p.late <- conn:
-		case <-ctx.Done():
-			_ = conn.Close()
-			failed <- ctx.Err()
-		}
-	}()
-	select {
-	case conn := <-p.late:
-		return conn, nil
-	case err := <-failed:
-		return nil, err
-	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil
+	}) != nil
+}
+
+// Socket implements [Conn].
+func (c SQLConn) Socket() net.Conn { return c.Net }
+
+// Release implements [Conn].
+func (c SQLConn) Release(discard bool) {
+	if discard {
+		_ = c.Conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // makes database/sql close it
 	}
-}
-
-type pooledDB struct{ p *pool }
-
-func (d pooledDB) Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error {
-	return Query(ctx, d.p.db, row, query, args...)
-}
-
-func (d pooledDB) Exec(ctx context.Context, statement string, args ...any) (int64, error) {
-	return Exec(ctx, d.p.db, statement, args...)
-}
-
-func (d pooledDB) Reset() {
-	d.p.db.SetMaxIdleConns(0)
-	d.p.db.SetMaxIdleConns(d.p.size)
-}
-
-func (d pooledDB) Close() {
-	d.p.cancel()
-	_ = d.p.db.Close() // the server ends what is left
+	_ = c.Conn.Close()
+	if c.DB != nil {
+		_ = c.DB.Close()
+	}
 }

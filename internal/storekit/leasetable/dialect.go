@@ -13,9 +13,13 @@ type Dialect struct {
 	ifAbsent   string // ends an INSERT
 	grant      string // with the table and the user; "" if the database has no users
 
-	// server selects the default schema, the user, whether the server is read-only, why
-	// it is unusable, and why commits are not durable.
+	// server selects the default schema, the user, why the server is unusable, and why
+	// commits are not durable.
 	server string
+	// readOnly is true on a server that must not grant or renew locks.
+	readOnly string
+	// neighbors counts, for a schema and a table, the other tables in that schema.
+	neighbors string
 	// durability selects, for a schema and a table, why the table does not survive a crash.
 	durability string
 
@@ -30,13 +34,25 @@ var Postgres = &Dialect{
 	ifAbsent: "ON CONFLICT DO NOTHING",
 	grant:    `GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s`,
 	// Neon runs without fsync: its synchronous standby, walproposer, confirms what is on disk.
-	server: `SELECT 'public', quote_ident(current_user), pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', '',
+	server: `SELECT 'public', quote_ident(current_user), '',
 		CASE WHEN current_setting('fsync') = 'on' OR current_setting('synchronous_standby_names') = 'walproposer' THEN ''
 		ELSE 'fsync is off' END`,
+	readOnly:  PostgresReadOnly,
+	neighbors: `SELECT count(*) FROM pg_catalog.pg_tables WHERE schemaname = ? AND tablename <> ?`,
 	durability: `SELECT 'the table is unlogged' FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-		WHERE n.nspname = $1 AND c.relname = $2 AND c.relpersistence <> 'p'`,
+		WHERE n.nspname = ? AND c.relname = ? AND c.relpersistence <> 'p'`,
 	calls: 2, batch: 64, parallel: 1,
 }
+
+// PostgresReadOnly is true in a session that cannot write.
+const PostgresReadOnly = "(pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on')"
+
+// PostgresReadOnlyByCatalog is true if ALTER DATABASE or ALTER ROLE has made new sessions read-only.
+// That leaves open sessions writable, also those that a pooler hands to a new client.
+const PostgresReadOnlyByCatalog = `COALESCE((SELECT setconfig::text ~* 'default_transaction_read_only=(on|t|y|1)'
+	FROM pg_catalog.pg_db_role_setting WHERE setconfig::text LIKE '%default_transaction_read_only=%'
+	AND setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database()))
+	AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user) ORDER BY setrole DESC, setdatabase DESC LIMIT 1), false)`
 
 // MySQL is the dialect of MySQL 5.7, MariaDB 10.2 and later.
 var MySQL = &Dialect{
@@ -46,8 +62,11 @@ var MySQL = &Dialect{
 	ifAbsent: "ON DUPLICATE KEY UPDATE version = version",
 	grant:    "GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s",
 	server: `SELECT COALESCE(DATABASE(), ''), CONCAT(QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', 1)), '@', QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1))),
-		CONCAT(@@read_only) NOT IN ('0', 'OFF'), IF(@@autocommit, '', 'autocommit is off: add autocommit=1 to the DSN'),
-		IF(@@innodb_flush_log_at_trx_commit IN (1, 3), '', 'innodb_flush_log_at_trx_commit is not 1')`,
+		IF(@@autocommit, '', 'autocommit is off: add autocommit=1 to the DSN'),
+		CASE WHEN @@innodb_flush_log_at_trx_commit NOT IN (1, 3) THEN 'innodb_flush_log_at_trx_commit is not 1'
+		WHEN @@log_bin AND @@sync_binlog <> 1 THEN 'the binary log is on, and sync_binlog is not 1' ELSE '' END`,
+	readOnly:  "(CONCAT(@@read_only) NOT IN ('0', 'OFF'))", // the server itself does not stop an administrator
+	neighbors: `SELECT count(*) FROM information_schema.tables WHERE table_schema = ? AND table_name <> ?`,
 	durability: `SELECT CONCAT('the table has the engine ', engine, ', not InnoDB') FROM information_schema.tables
 		WHERE table_schema = ? AND table_name = ? AND engine <> 'InnoDB'`,
 	calls: 32, batch: 1, parallel: 4,
@@ -59,8 +78,10 @@ var SQLite = &Dialect{
 	now: "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) * 1000", resolution: time.Millisecond,
 	columns:  "name TEXT NOT NULL PRIMARY KEY, version INTEGER NOT NULL, keep_until INTEGER NOT NULL, record TEXT NOT NULL, UNIQUE (keep_until, name)",
 	ifAbsent: "ON CONFLICT DO NOTHING",
-	server: `SELECT 'main', '', query_only, CASE file WHEN '' THEN 'each connection has its own in-memory database: use a file, or package memory' ELSE '' END,
+	server: `SELECT 'main', '', CASE file WHEN '' THEN 'each connection has its own in-memory database: use a file, or package memory' ELSE '' END,
 		CASE WHEN synchronous >= 2 THEN '' ELSE 'PRAGMA synchronous is below FULL' END
-		FROM pragma_database_list, pragma_synchronous, pragma_query_only WHERE name = 'main'`,
-	calls: 1, batch: 64, parallel: 1,
+		FROM pragma_database_list, pragma_synchronous WHERE name = 'main'`,
+	readOnly:  "(SELECT query_only FROM pragma_query_only)",
+	neighbors: `SELECT count(*) FROM sqlite_master WHERE ? = 'main' AND type = 'table' AND name <> ?`,
+	calls:     1, batch: 64, parallel: 1,
 }

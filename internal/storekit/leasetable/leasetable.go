@@ -1,7 +1,7 @@
 // Package leasetable keeps the records of package lease in a SQL table. Every statement
 // commits by itself and leaves no session state, so any pooler will do.
 //
-// Packages sqltable, postgres and mysql give it connections, as a [DB].
+// Packages sqltable, postgres and mysql give it connections, as a [Source].
 package leasetable
 
 import (
@@ -39,31 +39,16 @@ func ReadURL(u *driver.URL) Options {
 	return o
 }
 
-// DB runs statements, each in its own transaction. Arguments are strings and int64s.
-type DB interface {
-	// Query calls row for each row of the result.
-	Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error
-	// Exec returns the number of rows that the statement changed.
-	Exec(ctx context.Context, statement string, args ...any) (int64, error)
-	// Reset drops idle connections, which may be dead or lead to a former primary.
-	Reset()
-	// Close may block until all statements have ended.
-	Close()
-}
-
-// Scanner reads the columns of one row.
-type Scanner interface{ Scan(dest ...any) error }
-
 // Store is the lease store on a table, with its checks for "interlock doctor".
 type Store struct {
 	*lease.Store
 	table *table
 }
 
-// Open checks the server, and creates the table if it is missing. It owns db, and closes it
-// after an error.
-func Open(ctx context.Context, db DB, d *Dialect, o Options) (driver.Store, error) {
-	t := &table{db: db, dialect: d}
+// Open checks the server, and creates the table if it is missing. It owns source, and closes
+// it after an error.
+func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Store, error) {
+	t := &table{pool: newPool(source), dialect: d}
 	if err := errors.Join(lease.CheckPrefix(o.Prefix), t.open(ctx, o.Table)); err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
@@ -71,6 +56,7 @@ func Open(ctx context.Context, db DB, d *Dialect, o Options) (driver.Store, erro
 	if t.volatile != "" {
 		g.Fencing, g.Survives = driver.FencingVolatile, 0
 	}
+	t.opened.Store(true)
 	return &Store{table: t, Store: lease.New(t, lease.Config{
 		Traits: driver.Traits{Guarantees: g, Slack: 5 * time.Millisecond, Calls: d.calls},
 		Prefix: o.Prefix, Resolution: d.resolution, Batch: d.batch, RenewBatch: renewBatch, Parallel: d.parallel,
@@ -81,11 +67,14 @@ func (t *table) open(ctx context.Context, name string) (err error) {
 	if t.name, err = parseTableName(name); err != nil {
 		return err
 	}
+	if err := t.connect(ctx); err != nil {
+		return err
+	}
 	if err := t.checkServer(ctx); err != nil {
 		return err
 	}
-	t.prepare()
 	if checkup.IsReadOnly(ctx) {
+		t.readOnlyIf = never // a replica may be inspected
 		err := t.checkTable(ctx)
 		if t.missing = errors.Is(err, errNoTable); t.missing {
 			return nil
@@ -93,10 +82,28 @@ func (t *table) open(ctx context.Context, name string) (err error) {
 		return err
 	}
 	if t.readOnly {
-		return fmt.Errorf("%w: the server is read-only or a replica: connect to the primary", driver.ErrUnsupported)
+		return fmt.Errorf("%w: %v", driver.ErrUnsupported, errReadOnly)
 	}
 	if err := t.ensureTable(ctx); err != nil {
 		return err
 	}
-	return t.checkRights(ctx)
+	if err := t.checkRights(ctx); err != nil {
+		return err
+	}
+	check := t.checkWritable
+	t.pool.check.Store(&check)
+	return nil
+}
+
+// connect makes the first connection, whose error may be a mistake in the URL.
+func (t *table) connect(ctx context.Context) error {
+	m, err := t.pool.get(ctx)
+	switch {
+	case err == nil:
+		t.pool.put(m)
+		return nil
+	case t.pool.OpenError != nil:
+		return t.pool.OpenError(err)
+	}
+	return t.classifyError(err)
 }

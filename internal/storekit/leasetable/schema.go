@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 const defaultTable = "interlock_lease"
@@ -59,29 +60,21 @@ func (d *Dialect) Schema(table string) (string, error) {
 	return d.createTable(d.resolve(name, "")), nil
 }
 
-func (t *table) checkServer(ctx context.Context) error {
-	var schema, unusable string
-	err := t.queryWithRetry(ctx, func(row Scanner) error {
-		return row.Scan(&schema, &t.user, &t.readOnly, &unusable, &t.volatile)
-	}, t.dialect.server)
-	switch t.name = t.dialect.resolve(t.name, schema); {
-	case err != nil:
-		return err
-	case unusable != "":
-		return fmt.Errorf("%w: %s", driver.ErrUnsupported, unusable)
-	case t.name.schema == "":
-		return fmt.Errorf("%w: no database is selected: name one, as in mysql+table://user@host/database", driver.ErrInvalid)
-	}
-	return nil
-}
-
 // checkTable reads the table's columns, and finds out whether it survives a crash.
 func (t *table) checkTable(ctx context.Context) error {
-	err := t.queryWithRetry(ctx, nil, "SELECT name, version, keep_until, record FROM "+t.quoted+" WHERE 1 = 0")
+	err := t.execWithRetry(ctx, "SELECT name, version, keep_until, record FROM "+t.quoted+" WHERE 1 = 0")
 	if err != nil || t.dialect.durability == "" {
 		return err
 	}
-	return t.query(ctx, func(row Scanner) error { return row.Scan(&t.volatile) }, t.dialect.durability, t.name.schema, t.name.table)
+	causes, err := query(ctx, t, scanOne[string], t.dialect.durability, t.name.schema, t.name.table)
+	if len(causes) > 0 {
+		t.volatile = causes[0]
+	}
+	if err == nil && t.dialect == MySQL {
+		t.keyedByName, err = t.holds(ctx, `count(*) > 0 FROM information_schema.statistics
+			WHERE table_schema = ? AND table_name = ? AND index_name = 'PRIMARY' AND seq_in_index = 1 AND column_name = 'name'`, t.name.schema, t.name.table)
+	}
+	return err
 }
 
 // ensureTable tries CREATE only if the table is missing, since the user may lack that right.
@@ -90,6 +83,10 @@ func (t *table) ensureTable(ctx context.Context) error {
 		return err
 	}
 	createErr := t.execWithRetry(ctx, t.dialect.createTable(t.name))
+	if errclass.SQLState(createErr) == "3F000" { // there is no such schema
+		_ = t.execWithRetry(ctx, t.createSchema()) // the next statement shows whether there is one now
+		createErr = t.execWithRetry(ctx, t.dialect.createTable(t.name))
+	}
 	// If several processes create it at once, all but one may fail, and then find it.
 	err := t.checkTable(ctx)
 	if errors.Is(err, errNoTable) && createErr != nil && !errors.Is(createErr, lock.ErrRefused) {
@@ -112,12 +109,16 @@ func (t *table) checkRights(ctx context.Context) error {
 	return nil
 }
 
+func (t *table) createSchema() string {
+	return "CREATE SCHEMA IF NOT EXISTS " + t.dialect.quoted(tableName{table: t.name.schema})
+}
+
 // remedy returns the statements with which an administrator sets the table up.
 func (t *table) remedy() string {
 	statements := t.dialect.createTable(t.name) + ";"
 	if t.dialect == Postgres && t.name.schema != "public" {
 		schema := t.dialect.quoted(tableName{table: t.name.schema})
-		statements = fmt.Sprintf("CREATE SCHEMA IF NOT EXISTS %s; GRANT USAGE ON SCHEMA %[1]s TO %s; %s", schema, t.user, statements)
+		statements = fmt.Sprintf("%s; GRANT USAGE ON SCHEMA %s TO %s; %s", t.createSchema(), schema, t.user, statements)
 	}
 	if t.dialect.grant != "" {
 		statements += " " + fmt.Sprintf(t.dialect.grant, t.quoted, t.user) + ";"

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
@@ -19,6 +20,9 @@ const (
 	maxBatchedRecord = 16 << 10
 )
 
+// checkInterval is the least time between two checks of why an update has missed its row.
+const checkInterval = 100 * time.Millisecond
+
 // durableCommit is a condition that is always true. It makes Postgres flush this one
 // transaction, even with synchronous_commit=off.
 const durableCommit = " AND (current_setting('synchronous_commit') <> 'off' OR set_config('synchronous_commit', 'on', true) = 'on')"
@@ -26,7 +30,7 @@ const durableCommit = " AND (current_setting('synchronous_commit') <> 'off' OR s
 // Write gives each version a random number, which neither a DELETE nor a restore brings back.
 func (t *table) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
 	var creates []lease.Change
-	var updates []rowUpdate
+	var together, alone []rowUpdate
 	receipts := make([]lease.Receipt, len(changes))
 	for i, c := range changes {
 		if c.Version == "" {
@@ -37,30 +41,35 @@ func (t *table) Write(ctx context.Context, changes []lease.Change) ([]lease.Rece
 		if err != nil {
 			return nil, err
 		}
-		updates = append(updates, rowUpdate{Change: &changes[i], old: old, next: rand.Int64(), receipt: &receipts[i]})
+		u := rowUpdate{Change: &changes[i], old: old, next: rand.Int64(), receipt: &receipts[i]}
+		if t.dialect == Postgres || c.Renewal && len(c.Data) <= maxBatchedRecord {
+			together = append(together, u)
+		} else {
+			alone = append(alone, u)
+		}
 	}
 	if err := t.insert(ctx, creates); err != nil {
 		return nil, err
 	}
-	if t.dialect == Postgres && len(updates) > 1 {
-		return receipts, t.updateBatch(ctx, updates)
+	var err error
+	switch {
+	case len(together) < 2:
+		alone, together = append(alone, together...), nil
+	case t.dialect == Postgres:
+		err = t.updateBatch(ctx, together)
+	default:
+		err = t.renewTogether(ctx, together)
 	}
-	wrote := false
-	if renewals := slices.DeleteFunc(slices.Clone(updates), func(u rowUpdate) bool { return !u.isSmallRenewal() }); len(renewals) > 1 {
-		if err := t.renewTogether(ctx, renewals); err != nil {
-			return nil, err
-		}
-		updates, wrote = slices.DeleteFunc(updates, rowUpdate.isSmallRenewal), true
+	if err != nil {
+		return nil, err
 	}
-	for i, u := range updates {
-		switch n, err := t.exec(ctx, t.updateOne, u.args()...); {
+	for i, u := range alone {
+		switch err := t.updateOne(ctx, u); {
 		case errors.Is(err, lease.ErrConflict):
-		case err != nil && (wrote || i > 0):
+		case err != nil && len(together)+i > 0:
 			return nil, unavailableAfterWrites(err)
 		case err != nil:
 			return nil, err
-		case n > 0:
-			u.applied()
 		}
 	}
 	return receipts, nil
@@ -72,9 +81,16 @@ type rowUpdate struct {
 	receipt   *lease.Receipt
 }
 
-func (u rowUpdate) args() []any          { return []any{u.next, u.KeepUntil.Unix(), u.Data, u.Key, u.old} }
-func (u rowUpdate) applied()             { u.receipt.Version = strconv.FormatInt(u.next, 10) }
-func (u rowUpdate) isSmallRenewal() bool { return u.Renewal && len(u.Data) <= maxBatchedRecord }
+func (u rowUpdate) args() []any { return []any{u.next, u.KeepUntil.Unix(), u.Data, u.Key, u.old} }
+func (u rowUpdate) applied()    { u.receipt.Version = strconv.FormatInt(u.next, 10) }
+
+func keysOf(updates []rowUpdate) []string {
+	keys := make([]string, len(updates))
+	for i, u := range updates {
+		keys[i] = u.Key
+	}
+	return keys
+}
 
 // insert sorts its rows, so that two batches cannot deadlock.
 func (t *table) insert(ctx context.Context, creates []lease.Change) error {
@@ -86,52 +102,144 @@ func (t *table) insert(ctx context.Context, creates []lease.Change) error {
 	for _, c := range creates {
 		args = append(args, c.Key, rand.Int64(), c.KeepUntil.Unix(), c.Data)
 	}
-	_, err := t.exec(ctx, t.bind("INSERT INTO "+t.quoted+" (name, version, keep_until, record) VALUES "+
-		list("(?, ?, ?, ?)", len(creates))+" "+t.dialect.ifAbsent), args...)
+	statement := "INSERT INTO " + t.quoted + " (name, version, keep_until, record) VALUES " + list("(?, ?, ?, ?)", len(creates)) + " " + t.dialect.ifAbsent
+	if t.dialect == MySQL {
+		statement = mariaDBLockTimeout + statement
+	}
+	return t.exec(ctx, statement, args...)
+}
+
+func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
+	if t.locked.has(u) {
+		if t.dialect == Postgres {
+			return t.updateBatch(ctx, []rowUpdate{u})
+		}
+		if free, err := t.skipLocked(ctx, []rowUpdate{u}); len(free) == 0 {
+			return err
+		}
+	}
+	n, err := t.update(ctx, "version = ?, keep_until = ?, record = ? WHERE name = ? AND version = ?", u.args())
+	if errors.Is(err, errRowLock) {
+		t.locked.note(ctx, u, maxLockWait)
+		return nil
+	}
+	if n > 0 && err == nil {
+		u.applied()
+	}
 	return err
 }
 
-// updateBatch updates several rows of Postgres in one commit. It locks them in order first,
-// so that two batches cannot deadlock.
+// update runs an UPDATE that has the given text after SET, unless the server is read-only.
+func (t *table) update(ctx context.Context, clauses string, args []any) (int64, error) {
+	statement := "UPDATE " + t.byName() + " SET " + clauses
+	if !t.logsStatements { // a replica would find the condition false, and skip the update
+		statement += " AND NOT " + t.readOnlyIf
+	}
+	switch t.dialect {
+	case Postgres:
+		statement += postgresLockTimeout + durableCommit
+	case MySQL:
+		statement = mariaDBLockTimeout + statement
+	}
+	return withConn(ctx, t, func(conn Conn) (int64, error) {
+		n, err := t.execOn(ctx, conn, statement, args...)
+		if err != nil {
+			return 0, err
+		}
+		return n, t.checkUpdate(ctx, conn, n > 0)
+	})
+}
+
+// checkUpdate finds out whether an update has met a read-only server. Most that change no row
+// have only lost a race.
+func (t *table) checkUpdate(ctx context.Context, conn Conn, changed bool) error {
+	switch {
+	case changed && t.logsStatements:
+		if t.checkWritable(ctx, conn) != nil {
+			return unavailableAfterWrites(errors.New("the server may no longer be the primary"))
+		}
+	case !changed && t.readOnlyIf != never && t.checks.allow(checkInterval):
+		return t.checkWritable(ctx, conn)
+	}
+	return nil
+}
+
+// updateBatch updates rows of Postgres in one commit. It waits for none of them, so two batches
+// cannot deadlock. The last SELECT sees the rows as they were before.
 func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
 	var args []any
 	for _, u := range updates {
 		args = append(args, u.args()...)
 	}
-	statement := t.bind(fmt.Sprintf(`WITH c (next, keep_until, record, name, old) AS (VALUES %s),
+	statement := fmt.Sprintf(`WITH c (next, keep_until, record, name, old) AS (VALUES %s),
 		locked AS (SELECT c.next, c.keep_until, c.record, c.name, c.old
-			FROM %s t JOIN c ON t.name = c.name AND t.version = c.old ORDER BY t.name FOR UPDATE OF t)
-		UPDATE %[2]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c
-		WHERE t.name = c.name AND t.version = c.old%s RETURNING t.name`,
-		list("(?::bigint, ?::bigint, ?::text, ?::text, ?::bigint)", len(updates)), t.quoted, durableCommit))
-	return t.query(ctx, func(row Scanner) error {
-		var key string
-		err := row.Scan(&key)
-		if i := slices.IndexFunc(updates, func(u rowUpdate) bool { return u.Key == key }); i >= 0 {
-			updates[i].applied()
+			FROM %s t JOIN c ON t.name = c.name AND t.version = c.old WHERE NOT %s FOR UPDATE OF t SKIP LOCKED),
+		updated AS (UPDATE %[2]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c
+			WHERE t.name = c.name AND t.version = c.old%[4]s RETURNING t.name)
+		SELECT c.name, c.name IN (SELECT name FROM updated) FROM %[2]s t JOIN c ON t.name = c.name AND t.version = c.old`,
+		list("(?::bigint, ?::bigint, ?::text, ?::text, ?::bigint)", len(updates)), t.quoted, t.readOnlyIf, durableCommit)
+	type outcome struct {
+		key     string
+		updated bool
+	}
+	rows, err := withConn(ctx, t, func(conn Conn) ([]outcome, error) {
+		rows, err := queryOn(ctx, t, conn, func(row Scanner) (o outcome, err error) {
+			err = row.Scan(&o.key, &o.updated)
+			return o, err
+		}, statement, args...)
+		if err != nil {
+			return nil, err
 		}
+		return rows, t.checkUpdate(ctx, conn, slices.ContainsFunc(rows, func(o outcome) bool { return o.updated }))
+	})
+	if err != nil {
 		return err
-	}, statement, args...)
+	}
+	for _, u := range updates {
+		if slices.Contains(rows, outcome{u.Key, true}) {
+			u.applied()
+		} else if slices.Contains(rows, outcome{u.Key, false}) {
+			t.locked.note(ctx, u, 0)
+		}
+	}
+	return nil
+}
+
+// skipLocked returns the updates whose rows nobody has locked. MySQL's UPDATE has no SKIP LOCKED.
+func (t *table) skipLocked(ctx context.Context, updates []rowUpdate) ([]rowUpdate, error) {
+	free, err := t.withoutLocked(ctx, keysOf(updates))
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(updates, func(u rowUpdate) bool {
+		skip := !slices.Contains(free, u.Key)
+		if skip {
+			t.locked.note(ctx, u, 0)
+		}
+		return skip
+	}), nil
 }
 
 // renewTogether renews several rows of MySQL or SQLite in one commit, since a disk may flush
 // only 100 times a second. MySQL's UPDATE does not say which rows it changed, so unless all
 // were it reads them. A row that was overwritten in between counts as a conflict.
 func (t *table) renewTogether(ctx context.Context, updates []rowUpdate) error {
+	updates, err := t.skipLocked(ctx, updates)
+	if len(updates) == 0 {
+		return err
+	}
 	next := rand.Int64()
-	var keys []string
 	var keepUntil, records, versions []any
 	for i := range updates {
 		u := &updates[i]
-		u.next, keys = next, append(keys, u.Key)
+		u.next = next
 		keepUntil = append(keepUntil, u.Key, u.KeepUntil.Unix())
 		records = append(records, u.Key, u.Data)
 		versions = append(versions, u.Key, u.old)
 	}
 	byName := "CASE name" + strings.Repeat(" WHEN ? THEN ?", len(updates)) + " END"
-	statement := fmt.Sprintf("UPDATE %s SET version = ?, keep_until = %s, record = %[2]s WHERE name = ? AND version = ?%s",
-		t.quoted, byName, strings.Repeat(" OR name = ? AND version = ?", len(updates)-1))
-	n, err := t.exec(ctx, statement, slices.Concat([]any{next}, keepUntil, records, versions)...)
+	n, err := t.update(ctx, fmt.Sprintf("version = ?, keep_until = %s, record = %[1]s WHERE (name = ? AND version = ?%s)",
+		byName, strings.Repeat(" OR name = ? AND version = ?", len(updates)-1)), slices.Concat([]any{next}, keepUntil, records, versions))
 	if err != nil || n == 0 {
 		return err
 	}
@@ -141,7 +249,7 @@ func (t *table) renewTogether(ctx context.Context, updates []rowUpdate) error {
 		}
 		return nil
 	}
-	rows, err := t.Read(ctx, keys)
+	rows, err := t.Read(ctx, keysOf(updates))
 	if err != nil {
 		return unavailableAfterWrites(err)
 	}

@@ -1,0 +1,139 @@
+package leasetable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/lease"
+)
+
+// drainInterval is the least time between two searches of the application's pool for a connection
+// to the primary. Each may close all of that pool's idle connections.
+const drainInterval = 5 * time.Second
+
+// withConn calls f with a connection, and classifies its error. If the server is read-only, it
+// calls f again with another connection. It returns when ctx ends, even if the driver does not,
+// as lib/pq does not with a silent server. So f must not write to the caller's variables.
+func withConn[T any](ctx context.Context, t *table, f func(Conn) (T, error)) (T, error) {
+	result, err := await.Call(ctx, func() (result T, err error) {
+		for tries, limit := 1, 0; ; tries++ {
+			m, err := t.pool.get(ctx)
+			if err != nil {
+				return result, err
+			}
+			result, err = f(m.Conn)
+			switch t.dialect.classOf(err) {
+			case classReadOnly:
+				if t.pool.drop(m); limit == 0 {
+					limit = t.triesForPrimary()
+				}
+				if tries < limit {
+					continue
+				}
+			case classOther:
+				t.pool.putFailed(m)
+			default:
+				m.used = time.Now()
+				t.pool.put(m)
+			}
+			return result, err
+		}
+	}, nil)
+	return result, t.classifyError(err)
+}
+
+// triesForPrimary returns how many connections a statement tries after a switchover. All idle
+// connections of the application's pool may lead to the former primary.
+func (t *table) triesForPrimary() int {
+	if t.pool.shared != nil && t.drains.allow(drainInterval) {
+		return t.pool.shared.Stats().Idle + 3
+	}
+	return 2
+}
+
+// queryOn returns the rows of a statement whose parameters are question marks.
+func queryOn[T any](ctx context.Context, t *table, conn Conn, scan func(Scanner) (T, error), statement string, args ...any) (rows []T, err error) {
+	statement, args = t.bind(statement, args)
+	err = conn.Query(ctx, func(row Scanner) error {
+		value, err := scan(row)
+		rows = append(rows, value)
+		return err
+	}, statement, args...)
+	return rows, err
+}
+
+func query[T any](ctx context.Context, t *table, scan func(Scanner) (T, error), statement string, args ...any) ([]T, error) {
+	return withConn(ctx, t, func(conn Conn) ([]T, error) { return queryOn(ctx, t, conn, scan, statement, args...) })
+}
+
+func scanOne[T any](row Scanner) (value T, err error) {
+	err = row.Scan(&value)
+	return value, err
+}
+
+func (t *table) execOn(ctx context.Context, conn Conn, statement string, args ...any) (int64, error) {
+	statement, args = t.bind(statement, args)
+	return conn.Exec(ctx, statement, args...)
+}
+
+func (t *table) exec(ctx context.Context, statement string, args ...any) error {
+	_, err := withConn(ctx, t, func(conn Conn) (int64, error) { return t.execOn(ctx, conn, statement, args...) })
+	return err
+}
+
+func queryWithRetry[T any](ctx context.Context, t *table, scan func(Scanner) (T, error), statement string, args ...any) (rows []T, err error) {
+	err = retryConflicts(ctx, func() (err error) {
+		rows, err = query(ctx, t, scan, statement, args...)
+		return err
+	})
+	return rows, err
+}
+
+func (t *table) execWithRetry(ctx context.Context, statement string) error {
+	return retryConflicts(ctx, func() error { return t.exec(ctx, statement) })
+}
+
+// retryConflicts waits up to 5 s while another process writes to SQLite.
+func retryConflicts(ctx context.Context, run func() error) error {
+	pause := backoff.Exponential{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for end := time.Now().Add(5 * time.Second); ; time.Sleep(pause.Next()) {
+		if err := run(); !errors.Is(err, lease.ErrConflict) || ctx.Err() != nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+var escapeString = strings.NewReplacer(`\`, `\\`, `'`, `''`)
+
+// bind replaces the question marks of a statement for Postgres, with numbers or with literals.
+func (t *table) bind(statement string, args []any) (string, []any) {
+	if !t.dialect.numbered || len(args) == 0 {
+		return statement, args
+	}
+	var b strings.Builder
+	for i, arg := range args {
+		var before string
+		before, statement, _ = strings.Cut(statement, "?")
+		b.WriteString(before)
+		switch text, isText := arg.(string); {
+		case !t.literals:
+			b.WriteString("$" + strconv.Itoa(i+1))
+		case isText:
+			b.WriteString("E'" + escapeString.Replace(text) + "'")
+		default:
+			fmt.Fprintf(&b, "(%d)", arg)
+		}
+	}
+	if b.WriteString(statement); t.literals {
+		return b.String(), nil
+	}
+	return b.String(), args
+}
+
+func list(item string, n int) string { return strings.Repeat(item+", ", n-1) + item }
