@@ -191,7 +191,10 @@ func TestLeaseRenew_NeedsConfirmedWrite(t *testing.T) {
 		t.Errorf("a write that returned after its ctx had ended: %+v", c.Answer)
 	}
 	storage.outcome = func() error { return driver.ErrUnavailable }
-	ask(t, s, c, driver.Renew, driver.Unknown) // although the record shows the hour
+	c.TTL, c.Sent, c.Answer = time.Minute, driver.Now(), driver.Answer{}
+	if s.Do(t.Context(), []*driver.Claim{c}); c.State != driver.Unknown {
+		t.Errorf("a renewal that can only read the unconfirmed hour: %+v", c.Answer)
+	}
 }
 
 func TestLeaseRecordStaysBounded(t *testing.T) {
