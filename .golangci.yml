@@ -58,7 +58,7 @@ linters:
     depguard:
       rules:
         library:
-          files: ["$all", "!$test", "!**/internal/testrig/testserver/*.go", "!**/test/sim/*.go", "!**/internal/testrig/expect/*.go", "!**/internal/testrig/golden/*.go", "!**/examples/**", "!**/storetest/**"]
+          files: ["$all", "!$test", "!**/internal/testrig/testserver/*.go", "!**/test/**", "!**/internal/testrig/expect/*.go", "!**/internal/testrig/golden/*.go", "!**/examples/**", "!**/storetest/**"]
           deny:
             - {pkg: github.com/interlock-go/lock/internal/testrig/testserver, desc: for tests only}
             - {pkg: github.com/testcontainers, desc: "for tests only, through internal/testrig/testserver"}
@@ -136,7 +136,7 @@ linters:
         linters: [errchkjson]
       - path: ^examples/ # the same, of a worker
         linters: [errchkjson, errcheck]
-      - path: ^internal/testrig/(child|sim|testserver|soak|expect|golden)/ # tests' own tools
+      - path: ^(test|internal/testrig/(child|testserver|nameserver|expect|golden))/ # tests' own tools
         linters: [errcheck, errname, gosec, nilnil, gocritic]
       - path: ^lock\.go$ # package driver documents what is passed on
         linters: [revive]

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 var updateFeatures = flag.Bool("update-features", false, "write the table of stores into README.md")
@@ -35,16 +36,16 @@ func TestFeatureTable(t *testing.T) {
 		{"file", "files on one host", "file:///var/lib/locks"},
 		{"memory", "memory", "memory://name"},
 	} {
-		d := &deployment{url: r.example}
+		d := &deployment{Deployment: &catalog.Deployment{URL: r.example}}
 		if r.store == "file" {
-			d.url = "file://" + durableDir(t)
+			d.URL = "file://" + durableDir(t)
 		} else if r.store != "memory" {
-			d = deploy(t, r.store, setup{})
+			d = deploy(t, stores[r.store], catalog.Options{})
 		}
-		table += fmt.Sprintf("| [%s](%s) | `%s` | %s |\n", r.title, strings.TrimPrefix(storePage(r.store), "../../"), r.example, strings.Join(features(t, d), " | "))
+		table += fmt.Sprintf("| [%s](docs/backends/%s.md) | `%s` | %s |\n", r.title, cmp.Or(stores[r.store].Page, r.store), r.example, strings.Join(features(t, d), " | "))
 	}
 	const page = "../../README.md"
-	found := printed(t, page, `(?s)\A(.*<!-- stores:[^\n]*\n)(.*)(<!-- /stores -->.*)`)[0]
+	found := catalog.Printed(t, page, `(?s)\A(.*<!-- stores:[^\n]*\n)(.*)(<!-- /stores -->.*)`)[0]
 	if *updateFeatures {
 		writeFile(t, page, found[1]+table+found[3], 0o644)
 	} else if found[2] != table {
@@ -54,9 +55,9 @@ func TestFeatureTable(t *testing.T) {
 
 func features(t *testing.T, d *deployment) []string {
 	yes := map[bool]string{true: "yes", false: "no"}
-	l := open(t, d.url)
+	l := open(t, d.URL)
 	g := l.Guarantees()
-	tokens := open(t, cmp.Or(d.fencedURL, d.url)).Guarantees().Fencing.String()
+	tokens := open(t, cmp.Or(d.FencedURL, d.URL)).Guarantees().Fencing.String()
 	if tokens != g.Fencing.String() {
 		tokens += ", with `?fencing=counter`"
 	}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 var update = flag.Bool("update", false, "write the result of BenchmarkGrowth into docs/scaling.md")
@@ -58,15 +61,15 @@ var workloads = []workload{
 func BenchmarkGrowth(b *testing.B) {
 	var table strings.Builder
 	table.WriteString("| store | work | N | ms | ms at 10 N | factor | client MiB | connections | server CPU ms |\n|---|---|---:|---:|---:|---:|---:|---:|---:|\n")
-	for _, store := range []string{"redis", "redlock", "etcd", "zookeeper", "postgres", "mysql", "postgres+table", "mysql+table", "kubernetes", "file"} {
+	for _, store := range slices.Sorted(maps.Keys(stores)) {
 		b.Run(store, func(b *testing.B) {
-			d := deploy(b, store, setup{})
-			if d.quarantined {
-				d.url += "?quarantine=off"
+			d := deploy(b, stores[store], catalog.Options{})
+			if d.Name == "redlock" {
+				d.URL += "?quarantine=off"
 			}
 			rows := ""
 			for b.Loop() {
-				rows = grow(b, store, d.url)
+				rows = grow(b, store, d.URL)
 			}
 			table.WriteString(rows)
 		})

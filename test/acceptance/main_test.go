@@ -15,12 +15,11 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	_ "github.com/interlock-go/lock/all"
-	_ "github.com/interlock-go/lock/kubernetes"
-	_ "github.com/interlock-go/lock/mysql"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 const (
+	password   = catalog.Password
 	defaultTTL = 30 * time.Second
 	// timeout bounds every wait whose length is not the subject of a test.
 	timeout = 4 * time.Minute

@@ -3,6 +3,7 @@
 package acceptance
 
 import (
+	"cmp"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -10,17 +11,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // variant is a URL of a store. Together the variants have every documented parameter.
 type variant struct {
 	store, name string
 	query       string // $CA, $CERT, $KEY, $PASSFILE and $SERVICEFILE are files
-	setup       setup
-	deploy      func(*testing.T, setup) *deployment // nil: that of the store
+	setup       string // empty: the plain one of the store
+	options     catalog.Options
+	adjust      func(*testing.T, *deployment)
 }
 
 // The parameters of every Locker are in two sets, since those of the second hide the first's.
@@ -35,29 +36,29 @@ var variants = []variant{
 	{store: "file", name: "renewed", query: strings.Replace(renewed, "&grace=1s", "", 1) + tokenBase},
 	{store: "file", name: "unrenewed", query: unrenewed + "&prefix=team/app"},
 	{store: "redis", name: "tls", query: renewed + tokenBase + tlsFiles + "&prefix=app:&fencing=counter&eviction=allow&pool_size=4",
-		setup: setup{tls: true, prefix: "app:", rights: []string{"+scan", "+incr"}}},
+		options: catalog.Options{TLS: true, Prefix: "app:", Rights: []string{"+scan", "+incr"}}},
 	{store: "redis", name: "cluster", query: unrenewed + "&cluster=true",
-		setup: setup{rights: []string{"+scan", "+cluster|slots", "+command"}}, deploy: deployRedisCluster},
+		options: catalog.Options{Rights: []string{"+scan"}}, setup: "redis-cluster", adjust: seedOnly},
 	{store: "redis", name: "sentinel", query: "sentinel=" + testserver.SentinelMaster + "&sentinel_user=watcher&sentinel_password=" + password + "&replicas=1&replica_timeout=2s",
-		setup: setup{rights: []string{"+scan", "+wait"}}, deploy: deployRedisSentinel},
+		options: catalog.Options{Rights: []string{"+scan", "+wait"}}, setup: "redis-sentinel", adjust: lockSentinels},
 	{store: "redlock", name: "tls", query: renewed + tokenBase + tlsFiles + "&prefix=app:&fencing=counter&quarantine=off&node_timeout=2s&eviction=allow&pool_size=4",
-		setup: setup{tls: true, prefix: "app:", rights: []string{"+scan"}}},
-	{store: "redlock", name: "plain", query: unrenewed + "&quarantine=off&max_ttl=45s", setup: setup{rights: []string{"+scan"}}},
-	{store: "redis", name: "raw", query: "raw_keys=true&prefix=app:", setup: setup{prefix: "app:", rights: []string{"+scan"}}},
-	{store: "redlock", name: "raw", query: "raw_keys=true&prefix=app:&quarantine=off", setup: setup{prefix: "app:", rights: []string{"+scan"}}},
-	{store: "etcd", name: "tls", query: renewed + tokenBase + tlsFiles, setup: setup{tls: true}},
-	{store: "etcd", name: "plain", query: unrenewed + "&leading_slash=true&prefix=/interlock/", setup: setup{prefix: "/interlock/"}},
-	{store: "zookeeper", name: "tls", query: renewed + tokenBase + tlsFiles + "&acl=creator", setup: setup{tls: true}},
+		options: catalog.Options{TLS: true, Prefix: "app:", Rights: []string{"+scan"}}},
+	{store: "redlock", name: "plain", query: unrenewed + "&quarantine=off&max_ttl=45s", options: catalog.Options{Rights: []string{"+scan"}}},
+	{store: "redis", name: "raw", query: "raw_keys=true&prefix=app:", options: catalog.Options{Prefix: "app:", Rights: []string{"+scan"}}},
+	{store: "redlock", name: "raw", query: "raw_keys=true&prefix=app:&quarantine=off", options: catalog.Options{Prefix: "app:", Rights: []string{"+scan"}}},
+	{store: "etcd", name: "tls", query: renewed + tokenBase + tlsFiles, options: catalog.Options{TLS: true}},
+	{store: "etcd", name: "plain", query: unrenewed + "&leading_slash=true&prefix=/interlock/", options: catalog.Options{Prefix: "/interlock/"}},
+	{store: "zookeeper", name: "tls", query: renewed + tokenBase + tlsFiles + "&acl=creator", options: catalog.Options{TLS: true}},
 	{store: "zookeeper", name: "plain", query: unrenewed + "&tick=2s&acl=open&prefix=interlock"},
 	{store: "postgres", name: "tls", query: renewed + tokenBase + "&sslmode=verify-full&sslrootcert=$CA&sslcert=$CERT&sslkey=$KEY&sslpassword=" + password +
-		"&sslsni=0&sslnegotiation=postgres&channel_binding=require&require_auth=scram-sha-256", setup: setup{tls: true}},
+		"&sslsni=0&sslnegotiation=postgres&channel_binding=require&require_auth=scram-sha-256", options: catalog.Options{TLS: true}},
 	{store: "postgres", name: "plain", query: unrenewed + "&prefix=app&lock_prefix=app&lock_max_waiters=2&connect_timeout=10&application_name=shop" +
 		"&target_session_attrs=read-write&passfile=$PASSFILE&service=shop&servicefile=$SERVICEFILE"},
-	{store: "mysql", name: "tls", query: renewed + tlsFiles, setup: setup{tls: true}},
+	{store: "mysql", name: "tls", query: renewed + tlsFiles, options: catalog.Options{TLS: true}},
 	{store: "mysql", name: "plain", query: unrenewed + "&prefix=shop:"},
-	{store: "postgres+table", name: "tls", query: renewed + tokenBase + "&sslmode=verify-full&sslrootcert=$CA", setup: setup{tls: true}},
+	{store: "postgres+table", name: "tls", query: renewed + tokenBase + "&sslmode=verify-full&sslrootcert=$CA", options: catalog.Options{TLS: true}},
 	{store: "postgres+table", name: "plain", query: unrenewed + "&prefix=shop&table=public.interlock_lease"},
-	{store: "mysql+table", name: "tls", query: renewed + tokenBase + tlsFiles, setup: setup{tls: true}},
+	{store: "mysql+table", name: "tls", query: renewed + tokenBase + tlsFiles, options: catalog.Options{TLS: true}},
 	{store: "mysql+table", name: "plain", query: unrenewed + "&prefix=shop&table=test.interlock_lease"},
 	{store: "kubernetes", name: "renewed", query: renewed + tokenBase + "&server=$SERVER"},
 	{store: "kubernetes", name: "unrenewed", query: unrenewed + "&prefix=shop&context=test"},
@@ -105,7 +106,7 @@ func TestEveryParameterIsCovered(t *testing.T) {
 func TestRefusedParameters(t *testing.T) {
 	t.Parallel()
 	for store, query := range refused {
-		w := newWorkspace(t, deploy(t, store, setup{}).url+"?"+query)
+		w := newWorkspace(t, deploy(t, stores[store], catalog.Options{}).URL+"?"+query)
 		w.run("job", shortJob, "nightly").exits(exitUsage)
 		w.ranOnce(0, 1)
 	}
@@ -113,23 +114,21 @@ func TestRefusedParameters(t *testing.T) {
 
 // start deploys the variant and returns its URL.
 func (v variant) start(t *testing.T) string {
-	var d *deployment
-	if v.deploy == nil {
-		d = deploy(t, v.store, v.setup)
-	} else {
-		startups.do(func() { d = v.deploy(t, v.setup) })
+	d := deploy(t, catalog.Named(cmp.Or(v.setup, stores[v.store].Name)), v.options)
+	if v.adjust != nil {
+		v.adjust(t, d)
 	}
-	base := d.url
+	base := d.URL
 	query := os.Expand(v.query, func(name string) string {
 		switch name {
 		case "CA":
-			return d.certs.CA
+			return d.Certs.CA
 		case "CERT":
-			return d.certs.Cert
+			return d.Certs.Cert
 		case "KEY":
-			return d.certs.Key
+			return d.Certs.Key
 		case "SERVER":
-			return d.servers[0].(*testserver.Kubernetes).Server()
+			return d.Admin.(*catalog.Kubernetes).Server()
 		case "PASSFILE":
 			base = strings.Replace(base, ":"+password, "", 1)
 			return writeFile(t, filepath.Join(t.TempDir(), "pgpass"), "*:*:app:app:"+password+"\n", 0o600)
@@ -139,39 +138,20 @@ func (v variant) start(t *testing.T) string {
 		t.Fatalf("unknown variable $%s", name)
 		return ""
 	})
-	return withQuery(base, query)
+	return catalog.WithQuery(base, query)
 }
 
-func redisCommand(t *testing.T, r *testserver.Redis, words ...string) {
-	c := redis.NewClient(&redis.Options{Addr: r.Addr(), ReadTimeout: timeout})
-	defer c.Close()
-	var args []any
-	for _, word := range words {
-		args = append(args, word)
+// seedOnly leaves the URL one node, from which the client must find the others.
+func seedOnly(_ *testing.T, d *deployment) { d.URL, _, _ = strings.Cut(d.URL, ",") }
+
+// lockSentinels makes the Sentinels demand a login.
+func lockSentinels(t *testing.T, d *deployment) {
+	admin := d.Admin.(*catalog.Redis)
+	for _, sentinel := range admin.Sentinels {
+		c := admin.Client(t, sentinel)
+		must(t, c.Do(bounded(t), "sentinel", "set", testserver.SentinelMaster, "down-after-milliseconds", "30000").Err()) // the stock value
+		must(t, c.Do(bounded(t), "acl", "setuser", "watcher", "on", ">"+password, "allchannels", "+@all").Err())
+		must(t, c.Do(bounded(t), "acl", "setuser", "default", "off").Err())
 	}
-	must(t, c.Do(bounded(t), args...).Err())
-}
-
-func addRedisUser(t *testing.T, r *testserver.Redis, s setup) {
-	redisCommand(t, r, append([]string{"acl", "setuser", "app"}, redisRules(t, "interlock:", s.rights...)...)...)
-}
-
-func deployRedisCluster(t *testing.T, s setup) *deployment {
-	cluster := testserver.NeedRedisCluster(t, 3)
-	for _, node := range cluster.Nodes {
-		redisCommand(t, node, "config", "set", "cluster-node-timeout", "15000") // the stock value
-		addRedisUser(t, node, s)
-	}
-	return &deployment{url: s.url("redis", cluster.Nodes[0].Addr())}
-}
-
-func deployRedisSentinel(t *testing.T, s setup) *deployment {
-	group := testserver.NeedRedisSentinels(t, 1, 1)
-	sentinel := group.Sentinels[0]
-	redisCommand(t, sentinel, "sentinel", "set", testserver.SentinelMaster, "down-after-milliseconds", "30000") // the stock value
-	redisCommand(t, sentinel, "acl", "setuser", "watcher", "on", ">"+password, "allchannels", "+@all")
-	redisCommand(t, sentinel, "acl", "setuser", "default", "off")
-	addRedisUser(t, group.Master, s)
-	addRedisUser(t, group.Replicas[0], s)
-	return &deployment{url: s.url("redis", sentinel.Addr())}
+	d.URL, _, _ = strings.Cut(d.URL, "?") // the variant names the master
 }

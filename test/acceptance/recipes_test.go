@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/creack/pty"
+
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // recipe is a shell command of the docs that calls interlock.
@@ -103,13 +105,13 @@ func localize(w *workspace, script string) string {
 	t := w.t
 	urls := map[string]string{}
 	urlOf := func(store string) string {
-		if stores[store] == nil {
+		if _, ok := stores[store]; !ok {
 			t.Fatalf("the recipe needs a server for %s://", store)
 		}
 		if urls[store] == "" {
-			d := deploy(t, store, setup{rights: []string{"+scan"}})
-			d.awaitQuarantine(t)
-			urls[store] = d.url
+			d := deploy(t, stores[store], catalog.Options{Rights: []string{"+scan"}})
+			d.AwaitQuarantine(t)
+			urls[store] = d.URL
 		}
 		return urls[store]
 	}

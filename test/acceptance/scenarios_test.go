@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // scenarios run on every store, side by side, as the applications of one team would.
@@ -40,16 +41,20 @@ func TestScenarios(t *testing.T) {
 	for store := range stores {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			shared := deploy(t, store, setup{})
+			shared := deploy(t, stores[store], catalog.Options{})
 			shared.database = database
 			for name, scenario := range scenarios {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
 					d := shared
 					if name == "restart" {
-						d = deploy(t, store, setup{members: 3})
+						s := shared.Setup
+						if store == "etcd" || store == "zookeeper" {
+							s = catalog.Named(store + "-cluster")
+						}
+						d = deploy(t, s, catalog.Options{})
 					}
-					d.awaitQuarantine(t)
+					d.AwaitQuarantine(t)
 					scenario(t, d)
 				})
 			}
@@ -69,7 +74,7 @@ func queue(t *testing.T, d *deployment, shells, jobs int, script string) {
 	loop := fmt.Sprintf(`for n in $(seq %d); do
 		"$INTERLOCK" run --wait 2m queue:%d -- /bin/sh -c "$1" "$0/$n" || failed=$?
 	done; exit ${failed:-0}`, jobs, shells)
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	began := time.Now()
 	succeed(replicate(shells, "shell", func(name string) *process { return w.shell(loop, name, script) }))
 	w.ranOnce(shells*jobs, 1)
@@ -79,7 +84,7 @@ func queue(t *testing.T, d *deployment, shells, jobs int, script string) {
 // migration starts five replicas at once. One migrates, for longer than the TTL, and the
 // others then find the work done.
 func migration(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	var replicas []*process
 	bursts.do(func() {
 		replicas = replicate(5, "replica", func(name string) *process { return w.service("migrate", name) })
@@ -100,14 +105,14 @@ func migration(t *testing.T, d *deployment) {
 const cronMinHold = 30 * time.Second
 
 func cronCommand(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	cron(w, func(host string) *process {
 		return w.run(host, shortJob, "-q", "--min-hold", cronMinHold.String(), "cron:command")
 	})
 }
 
 func cronLibrary(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	cron(w, func(host string) *process { return w.service("cron", host) })
 }
 
@@ -139,14 +144,14 @@ func cron(w *workspace, start func(host string) *process) {
 // fourth is paused between its read and its write until the shelf is empty.
 func shop(t *testing.T, d *deployment) {
 	database := d.newDatabase(t, "shop")
-	db := execSQL(t, "pgx", database, "CREATE TABLE shelf AS SELECT 30 AS stock, 0 AS sold")
+	db := catalog.ExecSQL(t, "pgx", database, "CREATE TABLE shelf AS SELECT 30 AS stock, 0 AS sold")
 
-	url := d.fencedURL
+	url := d.FencedURL
 	if url == "" {
-		url = d.url
+		url = d.URL
 	}
 	locker := open(t, url)
-	if _, err := lock.Fenced(locker, lock.FencingVolatile); (err == nil) != (d.fencedURL != "") {
+	if _, err := lock.Fenced(locker, lock.FencingVolatile); (err == nil) != (d.FencedURL != "") {
 		t.Fatalf("Fenced on a store with fencing %v: %v", locker.Guarantees().Fencing, err)
 	}
 	w := newWorkspace(t, url)
@@ -154,7 +159,7 @@ func shop(t *testing.T, d *deployment) {
 	var paused *process
 	var sellers []*process
 	bursts.do(func() {
-		if d.fencedURL != "" && locker.Guarantees().Ends == lock.EndsClock {
+		if d.FencedURL != "" && locker.Guarantees().Ends == lock.EndsClock {
 			paused = w.service("shop", "paused").prints("in stock").signal(syscall.SIGSTOP)
 		}
 		sellers = replicate(3, "seller", func(name string) *process { return w.service("shop", name).prints("ready") })
@@ -178,14 +183,14 @@ func shop(t *testing.T, d *deployment) {
 // leaderCommand runs a start script that dies at SIGTERM while its worker still drains.
 func leaderCommand(t *testing.T, d *deployment) {
 	const script = `(trap 'sleep 1; ` + endJob + `exit' TERM; ` + beginJob + awaitGate + `); echo done`
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	rollingDeploy(w, killedBy(syscall.SIGTERM), func(name string) *process {
 		return w.runAtTerminal(name, script, "--wait", "forever", "leader:command")
 	}, "waiting for")
 }
 
 func leaderLibrary(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	rollingDeploy(w, 0, func(name string) *process { return w.service("lead", name) }, "ready")
 }
 
@@ -231,7 +236,7 @@ const (
 
 // pool has Go workers and commands share three slots.
 func pool(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	run := func(name string) *process {
 		return w.run(name, gatedJob, "--wait", "2m", "--slots", strconv.Itoa(poolSlots), "pool")
 	}
@@ -248,13 +253,13 @@ func pool(t *testing.T, d *deployment) {
 // rest leaves Lockers idle until their leases and sessions are over. The first call of
 // each must then succeed, whether it was used before or not.
 func rest(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
+	w := newWorkspace(t, d.URL)
 	try := func(l lock.Locker, job string) {
 		must(t, lock.TryDo(bounded(t), l, "hourly", func(ctx context.Context, h *lock.Handle) error {
 			return w.record(job, h, func() error { return h.Confirm(ctx) })
 		}))
 	}
-	used, unused := open(t, d.url), open(t, d.url)
+	used, unused := open(t, d.URL), open(t, d.URL)
 	try(used, "before")
 	time.Sleep(3 * defaultTTL)
 	try(used, "after")
@@ -265,8 +270,8 @@ func rest(t *testing.T, d *deployment) {
 // restart restarts the servers while one job runs and three wait. The running job keeps
 // its lock, or is told to stop where the store's page says so. No process is restarted.
 func restart(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
-	locker := open(t, d.url)
+	w := newWorkspace(t, d.URL)
+	locker := open(t, d.URL)
 	h, err := locker.Acquire(bounded(t), "report")
 	must(t, err)
 	job, finish := h.Join(t.Context())
@@ -276,24 +281,27 @@ func restart(t *testing.T, d *deployment) {
 	waiters := replicate(3, "waiter", func(name string) *process {
 		return w.runAtTerminal(name, shortJob, "--wait", "3m", "report").prints("waiting for")
 	})
+	if d.Name == "redlock" {
+		d.Servers = d.Servers[:1] // the next may follow only after max_ttl
+	}
 	bursts.do(func() {
-		for _, server := range d.servers {
+		for _, server := range d.Servers {
 			must(t, server.Restart())
 		}
 	})
 	select {
 	case <-h.Context().Done():
-		if !d.restartEndsLocks || !errors.Is(h.Err(), lock.ErrLost) {
+		if !d.RestartEndsLocks || !errors.Is(h.Err(), lock.ErrLost) {
 			t.Errorf("the running job ended: %v", h.Err())
 		}
 	case <-time.After(defaultTTL + 5*time.Second):
-		if d.restartEndsLocks {
+		if d.RestartEndsLocks {
 			t.Error("the running job still trusts its lock")
 		}
 	}
 	finish()
 	must(t, <-finished)
-	if err := h.Release(bounded(t)); !d.restartEndsLocks {
+	if err := h.Release(bounded(t)); !d.RestartEndsLocks {
 		must(t, err)
 	}
 	must(t, lock.Do(bounded(t), locker, "report", func(ctx context.Context, h *lock.Handle) error {

@@ -10,29 +10,30 @@ import (
 
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // newDatabase returns the URL of an empty database for an application on this store.
 func (d *deployment) newDatabase(t *testing.T, application string) string {
-	scheme, _, _ := strings.Cut(d.url, ":")
+	scheme, _, _ := strings.Cut(d.URL, ":")
 	user := application + "_" + strings.ReplaceAll(scheme, "+", "_")
-	execSQL(t, "pgx", d.database.URL(), "CREATE ROLE "+user+" LOGIN", "CREATE DATABASE "+user+" OWNER "+user).Close()
+	catalog.ExecSQL(t, "pgx", d.database.URL(), "CREATE ROLE "+user+" LOGIN", "CREATE DATABASE "+user+" OWNER "+user).Close()
 	return "postgres://" + user + "@" + d.database.Addr() + "/" + user
 }
 
 // inventoryExample changes only the example's URLs, and has eight processes order five lamps.
 func inventoryExample(t *testing.T, d *deployment) {
-	w := newWorkspace(t, d.url)
-	url := d.fencedURL
+	w := newWorkspace(t, d.URL)
+	url := d.FencedURL
 	if url == "" {
-		url = d.url
+		url = d.URL
 	}
 	config := regexp.MustCompile(`url: .*`).ReplaceAllLiteralString(readFile(t, "../../examples/inventory/locks.yaml"), `url: "`+url+`"`)
 	w.env = append(w.env, "DATABASE_URL="+d.newDatabase(t, "inventory"), "LOCKS_FILE="+writeFile(t, filepath.Join(w.dir, "locks.yaml"), config, 0o600))
 	run := func(args string) *process { return w.shell(`"$0" `+args, inventory) }
 	bursts.do(func() {
 		run("migrate").exits(0)
-		if d.fencedURL == "" {
+		if d.FencedURL == "" {
 			run("restock lamp 5").exits(1).prints("token")
 			return
 		}
@@ -50,7 +51,7 @@ func inventoryExample(t *testing.T, d *deployment) {
 // TestFiftySellersOnOnePostgres keeps locks and stock in one server with 100 connections.
 func TestFiftySellersOnOnePostgres(t *testing.T) {
 	server := testserver.NeedPostgres(t, testserver.PostgresOptions{Stock: true})
-	execSQL(t, "pgx", server.URL(), "CREATE ROLE shop LOGIN", "CREATE DATABASE shop OWNER shop")
+	catalog.ExecSQL(t, "pgx", server.URL(), "CREATE ROLE shop LOGIN", "CREATE DATABASE shop OWNER shop")
 	url := "postgres://shop@" + server.Addr() + "/shop"
 	fiftySellers(t, url, url)
 	fiftySellers(t, strings.Replace(url, "://", "+table://", 1), url)
@@ -65,7 +66,7 @@ func TestFiftySellersBehindPgBouncer(t *testing.T) {
 
 func fiftySellers(t *testing.T, lockURL, databaseURL string) {
 	const sellers = 50
-	db := execSQL(t, "pgx", databaseURL, "DROP TABLE IF EXISTS shelf, interlock_fence", "CREATE TABLE shelf AS SELECT 1000 AS stock, 0 AS sold")
+	db := catalog.ExecSQL(t, "pgx", databaseURL, "DROP TABLE IF EXISTS shelf, interlock_fence", "CREATE TABLE shelf AS SELECT 1000 AS stock, 0 AS sold")
 	defer db.Close()
 	must(t, fence.Postgres.Migrate(bounded(t), db))
 	w := newWorkspace(t, lockURL)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // TestSameSettingsOnEveryStore changes only the part of the URL before the parameters.
@@ -17,9 +18,9 @@ func TestSameSettingsOnEveryStore(t *testing.T) {
 	for store := range stores {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			d := deploy(t, store, setup{prefix: "shop"})
-			base := withQuery(d.url, "")
-			if d.quarantined {
+			d := deploy(t, stores[store], catalog.Options{Prefix: "shop"})
+			base := catalog.WithQuery(d.URL, "")
+			if d.Name == "redlock" {
 				base += "quarantine=off&"
 			}
 			bursts.do(func() {

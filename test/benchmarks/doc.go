@@ -1,6 +1,5 @@
 // Package benchmarks measures Interlock beside a bare client and beside other
-// libraries for locks. It is a module of its own, so that nobody who
-// uses Interlock downloads the others.
+// libraries for locks.
 //
 // Each benchmark takes its contestants in turns, round by round, on the same
 // server, and reports medians over the rounds: on a machine that others use too,

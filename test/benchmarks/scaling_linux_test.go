@@ -12,36 +12,24 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 const scaling = "../../docs/scaling.md"
 
-// carriers are the stores that are filled with locks, each on one server, or three for
-// Redlock.
+// carriers are the set-ups that are filled with locks. etcd and ZooKeeper are not tuned, so
+// that they write each change to disk.
 var carriers = []struct {
-	name string
-	url  func(t *testing.T) string
+	name    string
+	options catalog.Options
 }{
-	{"redis", func(t *testing.T) string { return testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).URL() }},
-	{"redlock", func(t *testing.T) string {
-		var addrs []string
-		for range 3 {
-			addrs = append(addrs, testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr())
-		}
-		return "redlock://" + strings.Join(addrs, ",") + "?quarantine=off"
-	}},
-	{"etcd", func(t *testing.T) string {
-		return testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, Durable: true}).URL()
-	}},
-	{"zookeeper", func(t *testing.T) string {
-		return testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Durable: true}).URL()
-	}},
-	{"postgres", func(t *testing.T) string {
-		return testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true, Settings: []string{"max_locks_per_transaction=1024"}}).URL()
-	}},
+	{"redis", catalog.Options{NoLogin: true, Tuned: true}},
+	{"redlock", catalog.Options{NoLogin: true, Tuned: true}},
+	{"etcd", catalog.Options{NoLogin: true}},
+	{"zookeeper", catalog.Options{NoLogin: true}},
+	{"postgres", catalog.Options{NoLogin: true, Tuned: true, Settings: []string{"max_locks_per_transaction=1024"}}},
 }
 
 // TestScaling shows how many locks a second a client can take, and what it costs the
@@ -55,7 +43,11 @@ func TestScaling(t *testing.T) {
 	var rows strings.Builder
 	for _, c := range carriers {
 		t.Run(c.name, func(t *testing.T) {
-			l, err := lock.Open(t.Context(), c.url(t), lock.TTL(ttl))
+			url := catalog.Named(c.name).Deploy(t, c.options).URL
+			if c.name == "redlock" {
+				url += "?quarantine=off"
+			}
+			l, err := lock.Open(t.Context(), url, lock.TTL(ttl))
 			expect.OK(t, err)
 			t.Cleanup(func() { _ = l.Close() })
 

@@ -57,6 +57,17 @@ func Named(name string) Setup {
 	panic("catalog: no set-up is named " + name)
 }
 
+// Stores returns the plainest Setup of each store that has a URL, by its scheme.
+func Stores() map[string]Setup {
+	stores := map[string]Setup{"postgres+table": Named("postgres-table"), "mysql+table": Named("mariadb-table")}
+	for _, s := range All() {
+		if s.Name == s.Page {
+			stores[s.Name] = s
+		}
+	}
+	return stores
+}
+
 // Deploy starts the servers, which end with the test.
 func (s Setup) Deploy(t testing.TB, o Options) *Deployment {
 	t.Helper()
@@ -187,6 +198,15 @@ type Deployment struct {
 	// Admin has the servers and the administrator's access: a [*Redis], [*Etcd], [*ZooKeeper],
 	// [*Postgres], [*MySQL], [*SQLite] or [*Kubernetes]. It is nil for files.
 	Admin any
+}
+
+// Addrs returns the addresses of Servers, without their routes.
+func (d *Deployment) Addrs() []string {
+	addrs := make([]string, len(d.Servers))
+	for i, s := range d.Servers {
+		addrs[i] = s.Addr()
+	}
+	return addrs
 }
 
 func once(route func(string) string) func(string) string {

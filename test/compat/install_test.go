@@ -38,7 +38,7 @@ func addJob(t *testing.T, dir string, imports ...string) {
 
 func TestInstall(t *testing.T) {
 	repo := today(t).dir
-	urls := map[string]string{"redis": "redis://" + redisAddr(t), "mysql": mysqlURL(t), "file": "file://" + t.TempDir()}
+	urls := map[string]string{"redis": deploy(t, "redis").URL, "mysql": deploy(t, "mysql").URL, "file": "file://" + t.TempDir()}
 	runJob := func(t *testing.T, url string, args ...string) {
 		if out := run(t, t.TempDir(), append([]string{"env", "LOCK_URL=" + url}, args...)...); out != "ran alone" {
 			t.Errorf("the job on %s printed %q", url, out)

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"text/tabwriter"
 	"time"
@@ -15,7 +17,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/fence/redisfence"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // A row of the table is a store or a fence.
@@ -27,48 +29,73 @@ type row struct {
 	check func(t *testing.T, address string, old, current build) string
 }
 
+// feature is what a release must have for the row: see releases.txt.
+func (r row) feature() string { return r.name[strings.LastIndex(r.name, "-")+1:] }
+
 var rows = []row{
-	{"file", func(t *testing.T) string { return "file://" + t.TempDir() }, store(true, "shared")},
-	{"redis", withScheme("redis://%s", redisAddr), store(false, "shared", "slots")},
-	{"redis-counter", withScheme("redis://%s?fencing=counter", redisAddr), store(true)},
-	{"redis-cluster", withScheme("redis://%s?fencing=counter", clusterAddrs), store(true, "shared", "slots")},
-	{"redlock", withScheme("redlock://%s?quarantine=off&node_timeout=1s", redlockAddrs), store(false, "shared", "slots")},
-	{"etcd", withScheme("etcd://%s", etcdAddr), store(true, "shared", "slots")},
-	{"zookeeper", zooKeeperURL, store(true, "shared", "slots")},
-	{"postgres", postgresURL, store(true, "shared")},
-	{"mysql", mysqlURL, store(false)},
-	{"fence.Postgres", postgresURL, fence("pgx")},
-	{"fence.MySQL", func(t *testing.T) string { return testserver.NeedMariaDB(t).DSN() }, fence("mysql")},
+	{"file", urlOf("file", ""), store(true, "shared")},
+	{"redis", urlOf("redis", ""), store(false, "shared", "slots")},
+	{"redis-counter", urlOf("redis", "?fencing=counter"), store(true)},
+	{"redis-cluster", urlOf("redis-cluster", "?fencing=counter"), store(true, "shared", "slots")},
+	{"redlock", urlOf("redlock", "?quarantine=off&node_timeout=1s"), store(false, "shared", "slots")},
+	{"etcd", urlOf("etcd", ""), store(true, "shared", "slots")},
+	{"zookeeper", urlOf("zookeeper", ""), store(true, "shared", "slots")},
+	{"postgres", urlOf("postgres", ""), store(true, "shared")},
+	{"mysql", urlOf("mysql", ""), store(false)},
+	{"postgres-table", urlOf("postgres-table", ""), store(true, "shared", "slots")},
+	{"mariadb-table", urlOf("mariadb-table", ""), store(true, "shared", "slots")},
+	{"sqlite-table", urlOf("sqlite-table", ""), store(true, "shared", "slots")},
+	{"kubernetes", urlOf("kubernetes", ""), store(true, "shared", "slots")},
+	{"fence.Postgres", urlOf("postgres", ""), fence("pgx")},
+	{"fence.MySQL", mysqlDSN, fence("mysql")},
 	{"fence.SQLite", sqliteFile, fence("sqlite")},
-	{"pgxfence", postgresURL, fence("pgxfence")},
-	{"redisfence", redisAddr, redisFence},
-	{"redisfence-cluster", clusterAddrs, redisFence},
-	{"etcdfence", etcdAddr, fence("etcdfence")},
+	{"pgxfence", urlOf("postgres", ""), fence("pgxfence")},
+	{"redisfence", addrsOf("redis"), redisFence},
+	{"redisfence-cluster", addrsOf("redis-cluster"), redisFence},
+	{"etcdfence", addrsOf("etcd"), fence("etcdfence")},
 	{"httpfence", sqliteFile, httpFence},
 }
 
+// cellsAtOnce is how many cells run at a time. They mostly wait.
+const cellsAtOnce = 3
+
 func TestMixedVersions(t *testing.T) {
 	current := buildPeer(t, today(t))
-	table := tabwriter.NewWriter(os.Stdout, 0, 0, 3, ' ', 0)
-	fmt.Fprint(table, "today's code beside")
 	var released []build
 	for _, r := range releases(t) {
 		released = append(released, buildPeer(t, r))
-		fmt.Fprint(table, "\t", r.name)
 	}
-	for _, row := range rows {
-		fmt.Fprint(table, "\n", row.name)
-		for _, old := range released {
-			cell := "not run"
-			if old.lacks(row.name) {
-				cell = "not in this release"
-			} else if !t.Run(row.name+"/"+old.name, func(t *testing.T) { cell = row.check(t, row.start(t), old, current) }) {
-				cell = "FAILED"
+	cells := make([][]string, len(rows))
+	running := make(chan struct{}, cellsAtOnce)
+	var wg sync.WaitGroup
+	for i, row := range rows {
+		cells[i] = slices.Repeat([]string{"not run"}, len(released))
+		for j, old := range released {
+			cell := &cells[i][j]
+			if old.lacks(row.feature()) {
+				*cell = "not in this release"
+				continue
 			}
-			fmt.Fprint(table, "\t", cell)
+			running <- struct{}{}
+			wg.Go(func() {
+				defer func() { <-running }()
+				if !t.Run(row.name+"/"+old.name, func(t *testing.T) { *cell = row.check(t, row.start(t), old, current) }) {
+					*cell = "FAILED"
+				}
+			})
 		}
 	}
+	wg.Wait()
 	t.Run("planted", func(t *testing.T) { plantedBreaks(t, released[len(released)-1], current) })
+
+	table := tabwriter.NewWriter(os.Stdout, 0, 0, 3, ' ', 0)
+	fmt.Fprint(table, "today's code beside")
+	for _, old := range released {
+		fmt.Fprint(table, "\t", old.name)
+	}
+	for i, row := range rows {
+		fmt.Fprint(table, "\n", row.name, "\t", strings.Join(cells[i], "\t"))
+	}
 	fmt.Fprintln(table, "\nTimes are median hand-offs: release to today / today to release.")
 	must(t, table.Flush())
 }
@@ -142,7 +169,7 @@ func httpFence(t *testing.T, database string, old, current build) string {
 
 // plantedBreaks configures today's peer to behave as an incompatible version would.
 func plantedBreaks(t *testing.T, old, current build) {
-	addr := redisAddr(t)
+	addr := addrsOf("redis")(t)
 	url := "redis://" + addr + "?fencing=counter"
 
 	otherKeys := current.open(t, url+"&prefix=other:")
@@ -158,36 +185,24 @@ func plantedBreaks(t *testing.T, old, current build) {
 	_, err = checkHandOff(lateRelease, old.open(t, url), true)
 	caught(t, err, "slow hand-off")
 
-	otherRecords := current.start(t, "fence", "redisfence", redisAddr(t))
+	otherRecords := current.start(t, "fence", "redisfence", addrsOf("redis")(t))
 	caught(t, checkFence(old.start(t, "fence", "redisfence", addr), otherRecords, newName()), "want stale, got ok")
 }
 
-func withScheme(format string, start func(*testing.T) string) func(*testing.T) string {
-	return func(t *testing.T) string { return fmt.Sprintf(format, start(t)) }
+// deploy starts a set-up without logins: a release may need other rights than today's code.
+// ZooKeeper keeps its stock tick, on which the longest TTL depends.
+func deploy(t *testing.T, setup string) *catalog.Deployment {
+	return catalog.Named(setup).Deploy(t, catalog.Options{NoLogin: true, Tuned: setup != "zookeeper"})
 }
 
-func redisAddr(t *testing.T) string {
-	return testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr()
+func urlOf(setup, query string) func(*testing.T) string {
+	return func(t *testing.T) string { return deploy(t, setup).URL + query }
 }
 
-func redlockAddrs(t *testing.T) string { return redisAddr(t) + "," + redisAddr(t) + "," + redisAddr(t) }
-
-func clusterAddrs(t *testing.T) string {
-	return strings.Join(testserver.NeedRedisCluster(t, 3).Addrs(), ",")
+func addrsOf(setup string) func(*testing.T) string {
+	return func(t *testing.T) string { return strings.Join(deploy(t, setup).Addrs(), ",") }
 }
 
-func etcdAddr(t *testing.T) string {
-	return testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true}).Addrs()[0]
-}
-
-func zooKeeperURL(t *testing.T) string {
-	return testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Tick: 2 * time.Second}).URL()
-}
-
-func postgresURL(t *testing.T) string {
-	return testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true}).URL()
-}
-
-func mysqlURL(t *testing.T) string { return "mysql://root@" + testserver.NeedMariaDB(t).Addrs()[0] }
+func mysqlDSN(t *testing.T) string { return deploy(t, "mysql").Admin.(*catalog.MySQL).Primary.DSN() }
 
 func sqliteFile(t *testing.T) string { return filepath.Join(t.TempDir(), "fence.db") }

@@ -8,12 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // A build is ./peer, compiled against a version.
@@ -26,7 +28,11 @@ type build struct {
 func buildPeer(t *testing.T, v version) build {
 	dir := newConsumer(t, v)
 	must(t, os.CopyFS(dir, os.DirFS("peer")))
-	run(t, dir, "go", "build", "-mod=mod", "-race", "-ldflags=-w", "-tags="+strings.Join(v.tags, ","), "-o", "peer")
+	tags := v.tags
+	if !testserver.HasKubernetes() { // its client takes minutes to compile
+		tags = append(slices.Clip(tags), "nokubernetes")
+	}
+	run(t, dir, "go", "build", "-mod=mod", "-race", "-ldflags=-w", "-tags="+strings.Join(tags, ","), "-o", "peer")
 	return build{v, filepath.Join(dir, "peer")}
 }
 

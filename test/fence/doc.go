@@ -1,3 +1,2 @@
-// Package sqltest tests package fence on real databases. It is a separate module, so that
-// the library does not depend on their drivers.
+// Package sqltest tests package fence on real databases.
 package sqltest

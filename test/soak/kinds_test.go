@@ -22,15 +22,18 @@ import (
 // TestKinds_Long exercises each kind of lock on each store, for some seconds or for INTERLOCK_SOAK.
 func TestKinds_Long(t *testing.T) {
 	all := maps.Clone(stores)
-	all["memory"] = func(*testing.T) torture.Options { return torture.Options{URL: "memory://kinds"} }
+	all["memory"] = store{}
 	only := os.Getenv("INTERLOCK_SOAK_STORE")
-	for name, start := range all {
+	for name, s := range all {
 		if only != "" && only != name {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := start(t)
+			o := torture.Options{URL: "memory://kinds"}
+			if name != "memory" {
+				o = s.start(t)
+			}
 			o.TTL, o.For, o.Seed, o.Servers, o.Late = ttl, expect.Lasts(t, "INTERLOCK_SOAK", 2*time.Second), seed(t), nil, 0
 			g := open(t, o.URL).Guarantees()
 			dies := name != "memory" // with its holder's process

@@ -7,7 +7,6 @@ package soak
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"maps"
 	"math/rand/v2"
@@ -19,17 +18,10 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	_ "modernc.org/sqlite"
-
-	_ "github.com/interlock-go/lock/all"
-	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/internal/testrig/torture"
-	_ "github.com/interlock-go/lock/kubernetes"
-	_ "github.com/interlock-go/lock/mysql"
-	"github.com/interlock-go/lock/sqltable"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 var must = expect.OK
@@ -42,16 +34,8 @@ func TestMain(m *testing.M) {
 // seed is that of the environment, or a new one.
 func seed(t *testing.T) uint64 { return cmp.Or(expect.Seed(t, "INTERLOCK_SOAK_SEED"), rand.Uint64()) }
 
-// server is what a server of testserver can do.
-type server interface {
-	Pause() error
-	Resume() error
-	Kill() error
-	Restart() error
-}
-
 // breakages are what may happen to a server.
-func breakages(what string, s server) []torture.Breakage {
+func breakages(what string, s catalog.Server) []torture.Breakage {
 	busy := new(sync.Mutex)
 	one := func(begin, end func() error) func(last func()) error {
 		return func(last func()) error {
@@ -66,105 +50,92 @@ func breakages(what string, s server) []torture.Breakage {
 	}
 }
 
-// onDisk are the options of a Redis that keeps its locks over a crash.
-var onDisk = testserver.RedisOptions{Own: true, Args: []string{"--appendonly", "yes", "--appendfsync", "always"}}
+// A store is a set-up of the catalogue, with what may happen to its servers.
+type store struct {
+	setup   string
+	options catalog.Options
+	query   string // more parameters of its URL
+	fenced  bool
+	// outlives is how much longer than its TTL an entry may live after a fault.
+	outlives time.Duration
+}
 
-// stores are those that are tortured, with what may happen to their servers.
-var stores = map[string]func(t *testing.T) torture.Options{
-	"file": func(t *testing.T) torture.Options { return torture.Options{URL: "file://" + t.TempDir()} },
-	"redis": func(t *testing.T) torture.Options {
-		s := testserver.NeedRedis(t, onDisk)
-		return torture.Options{URL: s.URL() + "?fencing=counter", Servers: breakages("redis", s)}
-	},
-	"redlock":        func(t *testing.T) torture.Options { return redlock(t, "") },
-	"redlock-fenced": func(t *testing.T) torture.Options { return redlock(t, "&fencing=counter") },
-	"etcd": func(t *testing.T) torture.Options {
-		s := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true})
-		withUser(t, s)
-		return torture.Options{
-			URL:      "etcd://app:secret@" + s.Addrs()[0],
-			Outlives: time.Second, // a new leader gives each lease its TTL again, and the time of an election
-			Servers:  breakages("etcd", s),
-		}
-	},
-	"zookeeper": func(t *testing.T) torture.Options {
-		s := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-		return torture.Options{URL: "zookeeper://" + s.Addrs()[0] + "?tick=" + s.Tick.String(), Servers: breakages("zookeeper", s)}
-	},
-	"pgbouncer": func(t *testing.T) torture.Options {
-		s := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true})
-		// By default it refuses everybody for 15 s after the server was away.
-		b := testserver.NeedPgBouncer(t, s, "session", "max_client_conn=1000", "default_pool_size=90", "server_login_retry=0.1")
-		// A restart ends every lock at once, and who is stopped or cut off learns of it
-		// late: docs/backends/postgres.md says so.
-		does := breakages("postgres", s)
-		does[1].Alone = true
-		return torture.Options{URL: b.URL(), Servers: does}
-	},
-	"postgres-table": func(t *testing.T) torture.Options {
-		s := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true})
-		b := testserver.NeedPgBouncer(t, s, "transaction", "max_client_conn=1000", "default_pool_size=10", "server_login_retry=0.1")
-		return torture.Options{URL: strings.Replace(b.URL(), "://", "+table://", 1), Servers: breakages("postgres", s)}
-	},
+var (
+	// onDisk are the options of a Redis that keeps its locks over a crash.
+	onDisk = catalog.Options{Settings: []string{"--appendonly", "yes", "--appendfsync", "always"}}
+	// On a busy machine a server that is well may take longer than the usual 50 ms.
+	redlockQuery = "quarantine=off&node_timeout=200ms"
+)
+
+// pooler returns the options of a PgBouncer. By default it refuses everybody for 15 s after
+// the server was away.
+func pooler(size int) catalog.Options {
+	return catalog.Options{Pooler: []string{"max_client_conn=1000", "default_pool_size=" + strconv.Itoa(size), "server_login_retry=0.1"}}
+}
+
+// newEtcdLeader is what a new leader adds to each lease beside its TTL: the time of an election.
+const newEtcdLeader = time.Second
+
+// stores are those that every test here tortures.
+var stores = map[string]store{
+	"file":           {setup: "file"},
+	"redis":          {setup: "redis", options: onDisk, fenced: true},
+	"redlock":        {setup: "redlock", options: onDisk, query: redlockQuery},
+	"redlock-fenced": {setup: "redlock", options: onDisk, query: redlockQuery, fenced: true},
+	"etcd":           {setup: "etcd", outlives: newEtcdLeader},
+	"zookeeper":      {setup: "zookeeper"},
+	"pgbouncer":      {setup: "postgres-pgbouncer", options: pooler(90)},
+	"postgres-table": {setup: "postgres-table-pgbouncer", options: pooler(10)},
+}
+
+// clusters are stores of three servers, of which one may fail at a time.
+var clusters = map[string]store{
+	"etcd-cluster":      {setup: "etcd-cluster", options: catalog.Options{NoLogin: true}, outlives: newEtcdLeader},
+	"zookeeper-cluster": {setup: "zookeeper-cluster"},
 }
 
 // onRequest are stores that only scripts/soak runs: they are slow to start, or need
 // scripts/extra-servers.
-var onRequest = map[string]func(t *testing.T) torture.Options{
-	"mariadb-table": func(t *testing.T) torture.Options { return mysqlTable(t, false) },
-	"mysql-table":   func(t *testing.T) torture.Options { return mysqlTable(t, true) },
-	"sqlite-table": func(t *testing.T) torture.Options {
-		return torture.Options{URL: "sqlitedb://" + t.TempDir() + "/locks.db"}
-	},
-	"kubernetes": func(t *testing.T) torture.Options {
-		k := testserver.NeedKubernetes(t)
-		return torture.Options{
-			URL:      k.Deploy(t, "../../docs/backends/kubernetes.md") + "&server=" + k.Server(),
-			Outlives: time.Second, // the resolution of its clock
-			Servers:  breakages("kube-apiserver", k),
-		}
-	},
+var onRequest = map[string]store{
+	"mariadb-table": {setup: "mariadb-table"},
+	"mysql-table":   {setup: "mysql-table"},
+	"sqlite-table":  {setup: "sqlite-table", query: "busy_timeout=100"},
+	"kubernetes":    {setup: "kubernetes", outlives: time.Second}, // the resolution of its clock
 }
 
-func mysqlTable(t *testing.T, mysql bool) torture.Options {
-	s := testserver.NeedMariaDBWith(t, testserver.MariaDBOptions{Stock: true, MySQL: mysql})
-	return torture.Options{URL: "mysql+table://root@" + s.Addrs()[0] + "/test", Servers: breakages("mysql", s)}
-}
-
-// SQLite has no URL, but the processes of a torture need one.
-func init() {
-	driver.Register(func(ctx context.Context, u *driver.URL) (driver.Store, error) {
-		db, err := sql.Open("sqlite", "/"+u.Path+"?_pragma=busy_timeout(100)&_pragma=journal_mode(WAL)")
-		if err != nil {
-			return nil, err
-		}
-		return sqltable.NewBackend(ctx, db, sqltable.SQLite, sqltable.Options{})
-	}, "sqlitedb")
-}
-
-func redlock(t *testing.T, params string) torture.Options {
-	o := torture.Options{Late: 2}
-	var addrs []string
-	for n := range 3 {
-		s := testserver.NeedRedis(t, onDisk)
-		addrs = append(addrs, s.Addr())
-		o.Servers = append(o.Servers, breakages("server "+strconv.Itoa(n), s)...)
+func (s store) start(t *testing.T) torture.Options {
+	s.options.Tuned = true
+	d := catalog.Named(s.setup).Deploy(t, s.options)
+	o := torture.Options{URL: d.URL, Outlives: s.outlives}
+	if s.fenced {
+		o.URL = d.FencedURL
 	}
-	// On a busy machine a server that is well may take longer than the usual 50 ms.
-	o.URL = "redlock://" + strings.Join(addrs, ",") + "?quarantine=off&node_timeout=200ms" + params
+	if s.query != "" {
+		o.URL = catalog.WithQuery(o.URL, s.query)
+	}
+	switch d.Name {
+	case "etcd-cluster":
+		e := d.Admin.(*catalog.Etcd)
+		o.Servers = members(e.Members, e.Leader)
+	case "zookeeper-cluster":
+		z := d.Admin.(*catalog.ZooKeeper)
+		o.Servers = members(z.Members, z.Leader)
+	case "redlock":
+		o.Late = 2
+		for n, server := range d.Servers {
+			o.Servers = append(o.Servers, breakages("server "+strconv.Itoa(n), server)...)
+		}
+	case "kubernetes":
+		o.URL += "&server=https://" + d.Addrs()[0] // for the torture's proxies
+		fallthrough
+	default:
+		if len(d.Servers) > 0 {
+			o.Servers = breakages("the server", d.Servers[0])
+			// Who is stopped or cut off learns late that a restart has ended its locks.
+			o.Servers[1].Alone = d.RestartEndsLocks
+		}
+	}
 	return o
-}
-
-// clusters are stores of three servers, of which one may fail at a time.
-var clusters = map[string]func(t *testing.T) torture.Options{
-	"etcd-cluster": func(t *testing.T) torture.Options {
-		e := testserver.NeedEtcd(t, testserver.EtcdOptions{Members: 3})
-		return torture.Options{URL: e.URL(), Outlives: time.Second, Servers: members(e.Members, e.Leader)}
-	},
-	"zookeeper-cluster": func(t *testing.T) torture.Options {
-		z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Members: 3})
-		return torture.Options{URL: z.URL(), Servers: members(z.Members, z.Leader)}
-	},
 }
 
 // members are the breakages of a cluster: the leader is killed, and any of them stands
@@ -192,23 +163,6 @@ func members(all testserver.Members, leader func(context.Context) *testserver.Me
 	}
 }
 
-// withUser turns authentication on, with a user who may do everything.
-func withUser(t *testing.T, s *testserver.Etcd) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: s.Addrs(), DialTimeout: 10 * time.Second})
-	must(t, err)
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	for _, user := range []string{"root", "app"} {
-		_, err = c.UserAdd(ctx, user, "secret")
-		must(t, err)
-		_, err = c.UserGrantRole(ctx, user, "root")
-		must(t, err)
-	}
-	_, err = c.AuthEnable(ctx)
-	must(t, err)
-}
-
 // TestStorm_Long is what scripts/soak runs, for as long as it is told.
 func TestStorm_Long(t *testing.T) {
 	all := maps.Clone(stores)
@@ -217,16 +171,16 @@ func TestStorm_Long(t *testing.T) {
 	if only != "" {
 		maps.Copy(all, onRequest)
 	}
-	if only != "" && all[only] == nil {
+	if _, ok := all[only]; only != "" && !ok {
 		t.Fatalf("there is no store %q (have %q)", only, slices.Sorted(maps.Keys(all)))
 	}
-	for name, start := range all {
+	for name, s := range all {
 		if only != "" && only != name {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := start(t)
+			o := s.start(t)
 			o.TTL, o.For, o.Seed = 2*time.Second, expect.Lasts(t, "INTERLOCK_SOAK", 10*time.Second), seed(t)
 			r, err := torture.Run(t.Context(), o)
 			if r == nil {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	_ "github.com/interlock-go/lock/all"
 )
 
 const interlock = "interlock"

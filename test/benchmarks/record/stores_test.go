@@ -17,6 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/test/catalog"
 )
 
 // store is what keeps the locks.
@@ -29,12 +30,12 @@ type store struct {
 	libraries []library
 }
 
-const zkTick = 200 * time.Millisecond
+const zkTick = 200 * time.Millisecond // of a tuned ZooKeeper
 
 var (
 	redisStore = &store{
 		name:    "redis",
-		start:   func(t testing.TB) place { return redisServers(t, 1) },
+		start:   deploy("redis"),
 		entries: redisEntries, delete: redisDelete,
 		libraries: []library{
 			ours("Redis", ourURL("redis", "?fencing=counter")),
@@ -44,32 +45,25 @@ var (
 	}
 	redlockStore = &store{
 		name:    "redlock",
-		start:   func(t testing.TB) place { return redisServers(t, 3) },
+		start:   deploy("redlock"),
 		entries: redisEntries, delete: redisDelete,
 		libraries: []library{ours("Redlock", ourURL("redlock", "?quarantine=off&node_timeout=300ms&fencing=counter"), lock.WithToken()), {name: "redsync", label: "redsync×3", open: openRedsync}},
 	}
 	etcdStore = &store{
-		name: "etcd",
-		start: func(t testing.TB) place {
-			return place{addrs: testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true}).Addrs()}
-		},
+		name:    "etcd",
+		start:   deploy("etcd"),
 		entries: etcdEntries, put: etcdPut, delete: etcdDelete,
 		libraries: []library{ours("etcd", ourURL("etcd", "")), {name: "mutex", label: "concurrency.Mutex", open: openMutex, says: []string{"two-goroutines"}}},
 	}
 	zkStore = &store{
-		name: "zookeeper",
-		start: func(t testing.TB) place {
-			return place{addrs: testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Tick: zkTick}).Addrs()}
-		},
+		name:    "zookeeper",
+		start:   deploy("zookeeper"),
 		entries: zkEntries, put: zkPut, delete: zkDelete,
 		libraries: []library{ours("ZooKeeper", ourURL("zookeeper", "?tick="+zkTick.String())), {name: "zk.Lock", label: "zk.Lock", open: openZK, says: []string{"slash", "stray"}}},
 	}
 	pgStore = &store{
-		name: "postgres",
-		start: func(t testing.TB) place {
-			p := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true, Settings: []string{"max_connections=500"}})
-			return place{[]string{p.Addr()}, "postgres", p}
-		},
+		name:  "postgres",
+		start: deploy("postgres", "max_connections=500"),
 		libraries: []library{
 			ours("Postgres", pgURL, lock.WithToken()),
 			{name: "goose-session", label: "goose-session", open: openGooseSession}, {name: "goose-table", label: "goose-table", open: openGooseTable, says: []string{"after-loss"}},
@@ -78,11 +72,15 @@ var (
 	stores = []*store{redisStore, redlockStore, etcdStore, zkStore, pgStore}
 )
 
-func redisServers(t testing.TB, n int) (p place) {
-	for range n {
-		p.addrs = append(p.addrs, testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr())
+// deploy starts a set-up without logins: the other libraries need other rights than ours.
+func deploy(setup string, settings ...string) func(testing.TB) place {
+	return func(t testing.TB) place {
+		d := catalog.Named(setup).Deploy(t, catalog.Options{Tuned: true, NoLogin: true, Settings: settings})
+		if admin, ok := d.Admin.(*catalog.Postgres); ok {
+			return place{d.Addrs(), "postgres", admin.Primary}
+		}
+		return place{addrs: d.Addrs()}
 	}
-	return p
 }
 
 // entry is something that a lock has put into the store.

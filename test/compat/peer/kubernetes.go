@@ -1,0 +1,5 @@
+//go:build !nokubernetes
+
+package main
+
+import _ "github.com/interlock-go/lock/kubernetes"
