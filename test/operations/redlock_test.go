@@ -4,16 +4,15 @@ package operations
 
 import (
 	"net"
-	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/internal/testrig/testserver"
-	"github.com/interlock-go/lock/test/catalog"
 )
 
 // redlockPause is the page's wait after each server: max_ttl, and the time until a Locker looks.
 const redlockPause = time.Minute + 5*time.Second
 
+// redis_test.go has the actions that Redlock shares with Redis.
 func init() {
 	redlock := named("redlock")
 	define(
@@ -21,15 +20,9 @@ func init() {
 		Action{Operation: Restart, Variant: "idle", On: redlock, Takes: 5 * time.Minute, Unwatched: true, Do: restartRedlock},
 		Action{Operation: Switchover, On: redlock, Takes: 3 * time.Minute, Routed: true, Do: func(c *Cell) { promoteRedlockReplica(c, true) }},
 		Action{Operation: Failover, On: redlock, Takes: 3 * time.Minute, Routed: true, Do: func(c *Cell) { promoteRedlockReplica(c, false) }},
-		Action{Operation: CannotServe, On: redlock, Takes: 2 * time.Minute, Do: disableRedlockServers},
 		Action{Operation: NewMember, On: redlock, Takes: 3 * time.Minute, Routed: true, Do: replaceRedlockServer},
-		Action{Operation: NoConnections, Variant: "limit", On: redlock, Takes: longOutage + time.Minute, Do: limitRedlockConnections},
-		Action{Operation: NewPassword, On: redlock, Takes: longOutage + time.Minute, Do: rotateRedlockPassword},
-		Action{Operation: StoreFull, On: redlock, Takes: 2 * time.Minute, Do: fillRedlockServers},
 	)
 	lacks(redlock, "Each Redlock server has all locks.", Resharding)
-	lacks(redlock, "A Redlock URL has a password, and no login token.", TokenExpires)
-	lacks(redlock, "Redis has no open transactions and no schema.", OpenTransaction, Migration)
 	except(
 		Exception{
 			On: redlock, In: []Operation{StoreFull}, Outcome: NoNewLocks,
@@ -42,17 +35,8 @@ func init() {
 	)
 }
 
-func redlockServers(c *Cell) []*testserver.Redis { return c.Store.Admin.(*catalog.Redis).Masters }
-
-// commandRedlock sends a command to servers as the administrator.
-func commandRedlock(c *Cell, servers []*testserver.Redis, args ...any) {
-	for _, server := range servers {
-		c.Must(c.Store.Admin.(*catalog.Redis).Client(c, server).Do(c.Bounded(), args...).Err())
-	}
-}
-
 func restartRedlock(c *Cell) {
-	for i, server := range redlockServers(c) {
+	for i, server := range redisAdmin(c).Masters {
 		if i > 0 {
 			time.Sleep(redlockPause)
 		}
@@ -63,27 +47,21 @@ func restartRedlock(c *Cell) {
 
 // promoteRedlockReplica replaces one server by its replica, as a managed service does.
 func promoteRedlockReplica(c *Cell, demote bool) {
-	r := c.Store.Admin.(*catalog.Redis)
-	old, options := r.Masters[0], r.Options
-	commandRedlock(c, r.Masters[:1], "CONFIG", "SET", "repl-diskless-sync-delay", "0")
-	options.ReplicaOf = old
-	replica := testserver.NeedRedis(c, options)
-	client := r.Client(c, replica)
-	c.Await("the replica's data", func() bool {
-		return strings.Contains(client.Info(c.Bounded(), "replication").Val(), "master_link_status:up")
-	})
-	commandRedlock(c, []*testserver.Redis{replica}, "REPLICAOF", "NO", "ONE")
+	r := redisAdmin(c)
+	redisDo(c, r.Masters[:1], "CONFIG", "SET", "repl-diskless-sync-delay", "0")
+	old, replica := r.Masters[0], redisAddReplica(c)
+	redisDo(c, []*testserver.Redis{replica}, "REPLICAOF", "NO", "ONE")
 	if demote {
 		host, port, err := net.SplitHostPort(replica.Addr())
 		c.Must(err)
-		commandRedlock(c, r.Masters[:1], "REPLICAOF", host, port)
+		redisDo(c, r.Masters[:1], "REPLICAOF", host, port)
 	}
 	c.Move(old.Addr(), replica.Addr())
 	relyOnFirstRedlockServer(c)
 }
 
 func replaceRedlockServer(c *Cell) {
-	r := c.Store.Admin.(*catalog.Redis)
+	r := redisAdmin(c)
 	c.Must(r.Masters[0].Kill())
 	c.Move(r.Masters[0].Addr(), testserver.NeedRedis(c, r.Options).Addr())
 	relyOnFirstRedlockServer(c)
@@ -93,50 +71,8 @@ func replaceRedlockServer(c *Cell) {
 func relyOnFirstRedlockServer(c *Cell) {
 	c.CheckNewLocks()
 	time.Sleep(redlockPause)
-	c.Must(redlockServers(c)[1].Pause())
+	c.Must(redisAdmin(c).Masters[1].Pause())
 	c.AwaitRenewals()
 	c.CheckNewLocks()
-	c.Must(redlockServers(c)[1].Resume())
-}
-
-// disableRedlockServers makes one server refuse writes, and then all for a short time.
-func disableRedlockServers(c *Cell) {
-	servers := redlockServers(c)
-	commandRedlock(c, servers[:1], "CONFIG", "SET", "min-replicas-to-write", "1")
-	c.AwaitRenewals()
-	c.CheckNewLocks()
-	commandRedlock(c, servers, "CONFIG", "SET", "min-replicas-to-write", "1")
-	time.Sleep(shortOutage)
-	commandRedlock(c, servers, "CONFIG", "SET", "min-replicas-to-write", "0")
-}
-
-func limitRedlockConnections(c *Cell) {
-	r := c.Store.Admin.(*catalog.Redis)
-	for _, server := range r.Masters {
-		client := r.Client(c, server) // its connection stays
-		c.Must(client.ConfigSet(c.Bounded(), "maxclients", "1").Err())
-		defer func() { c.Must(client.ConfigSet(c.Bounded(), "maxclients", "1000").Err()) }()
-	}
-	time.Sleep(longOutage)
-}
-
-func rotateRedlockPassword(c *Cell) {
-	const next = catalog.Password + "-2"
-	for _, user := range []string{catalog.User, catalog.FencedUser} {
-		commandRedlock(c, redlockServers(c), "ACL", "SETUSER", user, "resetpass", ">"+next)
-	}
-	c.Store.URL, c.Store.FencedURL = strings.Replace(c.Store.URL, catalog.Password, next, 1), strings.Replace(c.Store.FencedURL, catalog.Password, next, 1)
-	time.Sleep(longOutage)
-}
-
-// fillRedlockServers lowers the memory limit of one server, and then of all.
-func fillRedlockServers(c *Cell) {
-	servers := redlockServers(c)
-	commandRedlock(c, servers[:1], "CONFIG", "SET", "maxmemory", "1")
-	c.Must(c.takeNewLocks(recoveryTimeout))
-	c.Must(c.runOnce())
-	commandRedlock(c, servers, "CONFIG", "SET", "maxmemory", "1")
-	c.CheckNewLocks()
-	c.AwaitRenewals()
-	commandRedlock(c, servers, "CONFIG", "SET", "maxmemory", "0")
+	c.Must(redisAdmin(c).Masters[1].Resume())
 }
