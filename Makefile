@@ -21,7 +21,7 @@ extra: ## the tests on kube-apiserver and MySQL, which it installs with micromam
 acceptance: ## ordinary use: the built command and the public API, with defaults, on stock servers
 	scripts/acceptance
 
-operations: ## maintenance of every kind on every set-up; RELEASE=48d3c97 for that commit
+operations: ## maintenance of every kind on every set-up; CELLS=ci for a selection, RELEASE=48d3c97 for that commit
 	scripts/operations
 
 compat: ## today's code beside each release: API, examples, mixed versions and installation

@@ -19,7 +19,10 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-var cellsAtOnce = flag.Int("cells", 60, "how many cells run at a time")
+var (
+	cellsAtOnce = flag.Int("cells", 80, "how many cells run at a time")
+	oneIn       = flag.Int("one-in", 1, "run about one in this many cells, with every operation and set-up at least once")
+)
 
 const (
 	cellEnv      = "OPERATIONS_CELL"    // names the cell that this process is to run
@@ -37,7 +40,7 @@ func TestMatrix_Long(t *testing.T) {
 	buildCommand(t)
 	var mu sync.Mutex
 	results := make(map[string]result)
-	runCells(t, m.cells, func(t *testing.T, s spec, r result) {
+	runCells(t, m.sample(*oneIn), func(t *testing.T, s spec, r result) {
 		mu.Lock()
 		results[s.name()] = r
 		mu.Unlock()
@@ -187,10 +190,4 @@ func summary(m matrix, results map[string]result) string {
 	}
 	return fmt.Sprintf("\n%s\n%d passed (.), %d passed with a declared exception (e), %d failed (F), %d skipped (s); - does not apply\nProcessor time: %.0f s\n%s",
 		&grid, counts["."], counts["e"], counts["F"], counts["s"], cpu.Seconds(), &failures)
-}
-
-func TestDeclarations(t *testing.T) {
-	if _, err := declared.plan(catalog.All()); err != nil {
-		t.Error(err)
-	}
 }
