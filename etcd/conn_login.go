@@ -25,7 +25,7 @@ type logins struct {
 	config clientv3.Config // without the user
 
 	mu    sync.Mutex
-	now   *loginCall
+	now   *loginCall // under way, or refused within refusalPause
 	token string // of the last successful login
 }
 
@@ -88,10 +88,7 @@ func (l *logins) intercept(ctx context.Context, method string, req, reply any, c
 			if errors.Is(rpctypes.Error(cur.err), rpctypes.ErrInvalidAuthToken) {
 				cur.token, cur.err = l.loginOnNewConn(ctx, req.(*pb.AuthenticateRequest))
 			}
-			l.mu.Lock()
-			l.now, l.token = nil, cmp.Or(cur.token, l.token)
-			l.mu.Unlock()
-			close(cur.done)
+			l.finish(cur)
 		}()
 	}
 	l.mu.Unlock()
@@ -102,6 +99,26 @@ func (l *logins) intercept(ctx context.Context, method string, req, reply any, c
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// refusalPause is how long a wrong password is not tried again. After a password has changed,
+// every request of every Locker would otherwise cost the servers a check.
+const refusalPause = 5 * time.Second
+
+// finish passes on the result of a login.
+func (l *logins) finish(call *loginCall) {
+	defer close(call.done)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !errors.Is(rpctypes.Error(call.err), rpctypes.ErrAuthFailed) {
+		l.now, l.token = nil, cmp.Or(call.token, l.token)
+		return
+	}
+	time.AfterFunc(refusalPause, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.now = nil
+	})
 }
 
 // loginTimeout allows for many clients that log in at once. A server finishes checking a

@@ -94,3 +94,29 @@ func TestAuthTokenExpires_Long(t *testing.T) {
 	must(t, h.Release(t.Context()))
 	must(t, next(t, "the waiter", waiter).Release(t.Context()))
 }
+
+func TestTryAcquire_PasswordChanged(t *testing.T) {
+	t.Parallel()
+	e := withUsers(t, "--bcrypt-cost=4")
+	l := openURL(t, "etcd://"+url.UserPassword("app", hard).String()+"@"+e.Addrs()[0]+"/app")
+	root, err := clientv3.New(clientv3.Config{Endpoints: e.Addrs(), Username: "root", Password: hard, Logger: zap.NewNop()})
+	must(t, err)
+	defer root.Close()
+	_, err = root.UserChangePassword(t.Context(), "app", "other")
+	must(t, err)
+	before, began := loginsAt(t, e), time.Now()
+	for range 20 {
+		if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrRefused) {
+			t.Fatalf("got %v, want ErrRefused", err)
+		}
+	}
+	if n, took := loginsAt(t, e)-before, time.Since(began); n > 2*(1+int(took/refusalPause)) {
+		t.Errorf("%d logins in %v", n, took)
+	}
+	_, err = root.UserChangePassword(t.Context(), "app", hard)
+	must(t, err)
+	within(t, 30*time.Second, "a lock, once the password is right again", func() bool {
+		_, err := l.TryAcquire(t.Context(), "n")
+		return err == nil
+	})
+}

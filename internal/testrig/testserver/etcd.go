@@ -48,7 +48,9 @@ type EtcdOptions struct {
 // Etcd is a cluster of one or more members.
 type Etcd struct {
 	Members
-	certs *Certs
+	certs   *Certs
+	path    string // of the program; empty unless it runs as processes
+	options EtcdOptions
 }
 
 // Certs are the files for a client of a server with TLS; nil without.
@@ -127,55 +129,85 @@ func startEtcdProcesses(ctx context.Context, o EtcdOptions) (_ *Etcd, err error)
 			return nil, unavailable("etcd is not on PATH")
 		}
 	}
-	n := max(o.Members, 1)
-	e := &Etcd{}
+	e := &Etcd{path: path, options: o}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, e.Stop())
 		}
 	}()
 	var peers, initial []string
-	for i := range n {
-		client, err := freePort(ctx, false)
+	for i := range max(o.Members, 1) {
+		peer, err := e.newMember(ctx)
 		if err != nil {
 			return nil, err
 		}
-		peer, err := freePort(ctx, false)
-		if err != nil {
-			return nil, err
-		}
-		dir, err := os.MkdirTemp("", "interlock-etcd-")
-		if err != nil {
-			return nil, err
-		}
-		peers = append(peers, "http://"+loopback(peer))
-		initial = append(initial, fmt.Sprintf("n%d=%s", i, peers[i]))
-		p := &process{tempDir: dir, Server: child.Server{Path: path, Dir: dir, LogFile: filepath.Join(dir, "etcd.log")}}
-		e.Members = append(e.Members, &Member{addr: loopback(client), dir: dir, host: p, probe: probeEtcd})
+		peers = append(peers, peer)
+		initial = append(initial, fmt.Sprintf("n%d=%s", i, peer))
 	}
-	for i, m := range e.Members {
-		p := m.host.(*process)
-		p.Args = []string{
-			"--name", fmt.Sprintf("n%d", i), "--data-dir", filepath.Join(m.dir, "data"),
-			"--listen-client-urls", "http://" + m.addr, "--advertise-client-urls", "http://" + m.addr,
-			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i],
-			"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
-		}
-		p.Args = append(p.Args, o.tuning()...)
-		if o.TLS {
-			args, err := e.secure(ctx, m)
-			if err != nil {
-				return nil, err
-			}
-			p.Args = append(p.Args, args...)
-		}
-		p.Args = append(p.Args, o.Args...)
-		p.Env = []string{"ETCD_LOG_LEVEL=error"}
-		if err := p.Start(); err != nil {
+	for i, peer := range peers {
+		if err := e.startMember(ctx, i, peer, initial, "new"); err != nil {
 			return nil, err
 		}
 	}
 	return e, e.awaitUp(ctx)
+}
+
+// AddMember starts another member, and returns when it is well. join announces its peer URL to
+// the cluster, and returns name=URL for each of the others.
+func (e *Etcd) AddMember(ctx context.Context, join func(peerURL string) []string) (*Member, error) {
+	i := len(e.Members)
+	peer, err := e.newMember(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.startMember(ctx, i, peer, append(join(peer), fmt.Sprintf("n%d=%s", i, peer)), "existing"); err != nil {
+		return nil, err
+	}
+	return e.Members[i], e.Members[i].awaitUp(ctx)
+}
+
+// Stop ends all members, also those that were added, and removes their files.
+func (e *Etcd) Stop() error { return e.Members.Stop() }
+
+// newMember appends a member that does not run yet, and returns its peer URL.
+func (e *Etcd) newMember(ctx context.Context) (string, error) {
+	client, err := freePort(ctx, false)
+	if err != nil {
+		return "", err
+	}
+	peer, err := freePort(ctx, false)
+	if err != nil {
+		return "", err
+	}
+	dir, err := os.MkdirTemp("", "interlock-etcd-")
+	if err != nil {
+		return "", err
+	}
+	p := &process{tempDir: dir, Server: child.Server{Path: e.path, Dir: dir, LogFile: filepath.Join(dir, "etcd.log")}}
+	e.Members = append(e.Members, &Member{addr: loopback(client), dir: dir, host: p, probe: probeEtcd})
+	return "http://" + loopback(peer), nil
+}
+
+func (e *Etcd) startMember(ctx context.Context, i int, peer string, cluster []string, state string) error {
+	m := e.Members[i]
+	p := m.host.(*process)
+	p.Args = []string{
+		"--name", fmt.Sprintf("n%d", i), "--data-dir", filepath.Join(m.dir, "data"),
+		"--listen-client-urls", "http://" + m.addr, "--advertise-client-urls", "http://" + m.addr,
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+		"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", state,
+	}
+	p.Args = append(p.Args, e.options.tuning()...)
+	if e.options.TLS {
+		args, err := e.secure(ctx, m)
+		if err != nil {
+			return err
+		}
+		p.Args = append(p.Args, args...)
+	}
+	p.Args = append(p.Args, e.options.Args...)
+	p.Env = []string{"ETCD_LOG_LEVEL=error"}
+	return p.Start()
 }
 
 // secure returns the arguments that make m speak TLS. Its probe moves to a plain port.
