@@ -137,7 +137,7 @@ func (s *keepAliveStream) isOpening() bool {
 // run opens the stream, and matches answers with requests until the stream ends.
 func (s *keepAliveStream) run(ctx context.Context, leases pb.LeaseClient) {
 	defer s.end()
-	stream, err := leases.LeaseKeepAlive(ctx)
+	stream, err := leases.LeaseKeepAlive(clientv3.WithRequireLeader(ctx))
 	s.over.Store(err != nil)
 	s.mu.Lock()
 	s.stream, s.err = stream, err

@@ -154,7 +154,7 @@ func (st *store) sendGrant(ctx context.Context, id, seconds int64) (*pb.LeaseGra
 		}
 		return &pb.LeaseGrantResponse{Header: res.ResponseHeader, ID: int64(res.ID), TTL: res.TTL}, nil
 	}
-	res, err := st.leaseClient.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: seconds, ID: id})
+	res, err := st.leaseClient.LeaseGrant(clientv3.WithRequireLeader(ctx), &pb.LeaseGrantRequest{TTL: seconds, ID: id})
 	if err = clientv3.ContextError(ctx, err); !errors.Is(err, rpctypes.ErrLeaseExist) {
 		return res, err
 	}

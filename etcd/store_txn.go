@@ -33,7 +33,7 @@ type result struct {
 // anything.
 func (st *store) txn(ctx context.Context, sent *hedgeState, parts ...part) (result, error) {
 	res, err := hedge(ctx, st, sent, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		txn := st.client.Txn(ctx)
+		txn := st.client.Txn(clientv3.WithRequireLeader(ctx)) // a member that is cut off then says so at once
 		if len(parts) == 1 {
 			return txn.If(parts[0].ifs...).Then(parts[0].then...).Else(parts[0].otherwise...).Commit()
 		}
