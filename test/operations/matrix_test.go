@@ -4,9 +4,11 @@ package operations
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
@@ -27,9 +29,18 @@ var (
 const (
 	cellEnv      = "OPERATIONS_CELL"    // names the cell that this process is to run
 	deployedLine = "the servers are up" // lets the next cell start
+	logDir       = "../../bin/operations"
 	problemMark  = "PROBLEM:"
 	cellTimeout  = 10 * time.Minute
 )
+
+// finalSummary is printed after the output of failed cells.
+var finalSummary string
+
+func TestMain(m *testing.M) {
+	m.Run()
+	fmt.Print(finalSummary)
+}
 
 func TestMatrix_Long(t *testing.T) {
 	m, _ := declared.plan(catalog.All()) // TestDeclarations reports the error
@@ -44,16 +55,27 @@ func TestMatrix_Long(t *testing.T) {
 		mu.Lock()
 		results[s.name()] = r
 		mu.Unlock()
+		saveLog(t, s, r)
 		switch {
 		case len(r.problems) > 0:
+			fmt.Println("FAIL", s.name(), r.problems[0]) // go test shows the rest only at the end
 			t.Errorf("%s\n\n%s", strings.Join(r.problems, "\n"), r.output)
 		case r.skipped:
 			t.Skip(r.output)
 		default:
-			t.Logf("%.1f s of processor time\n%s", r.cpu.Seconds(), r.output)
+			t.Log(r.output)
 		}
 	})
-	fmt.Print(summary(m, results))
+	finalSummary = summary(m, results)
+}
+
+// saveLog writes a cell's output to logDir, where it can be read while other cells run.
+func saveLog(t *testing.T, s spec, r result) {
+	path := filepath.Join(logDir, s.name()+".log")
+	text := fmt.Appendf(nil, "%sProcessor time: %.1f s\n", r.output, r.cpu.Seconds())
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, text, 0o644)); err != nil {
+		t.Error(err)
+	}
 }
 
 // runOwnCell runs a cell if this process was started for one, and reports whether it was.
