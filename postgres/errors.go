@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 var (
@@ -67,10 +68,13 @@ func isBadSetting(pg *pgconn.PgError) bool {
 // classifyOpenError makes errors permanent that only an open Locker should retry.
 func classifyOpenError(err error) error {
 	pg, _ := errors.AsType[*pgconn.PgError](err)
+	connect, _ := errors.AsType[*pgconn.ConnectError](err)
 	fromPooler := func(text string) bool { return isCode(err, "08P01", "XX000") && strings.Contains(pg.Message, text) }
 	switch {
 	case errors.Is(err, errReplica):
 		return fmt.Errorf("%w: %w", driver.ErrUnsupported, errReplica)
+	case connect != nil && urltls.IsLasting(err): // callers rely on this class
+		return fmt.Errorf("%w: %w", driver.ErrUnavailable, connect)
 	case pg == nil, errors.Is(err, lock.ErrRefused):
 		return err
 	case isBadSetting(pg):

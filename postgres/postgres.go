@@ -17,10 +17,9 @@
 //
 // # How it waits
 //
-// A waiter blocks in the server's own queue, on a session that has no locks. A Locker that
-// only waits for one name has one connection; beyond [Options.MaxWaiters] names, waiters poll.
-// The first in line keeps its place, so that readers cannot keep a writer out. The others
-// queue again from time to time, so FIFO is not promised.
+// A waiter first becomes the first in line, which keeps others out, and then takes the lock. It
+// blocks at the server if it has a session to itself, and polls otherwise: see
+// [Options.MaxWaiters]. Only the first in line keeps its place, so FIFO is not promised.
 //
 // # What breaks it
 //
@@ -42,7 +41,7 @@
 //	postgres://user:password@h1:5432,h2:5432/database
 //
 //	prefix=interlock          see Options.Prefix; also spelled lock_prefix
-//	lock_max_waiters=8        see Options.MaxWaiters; 0 for none
+//	lock_max_waiters=8        see Options.MaxWaiters; 0 for none, automatic if left out
 //
 // It also takes the parameters of libpq and pgx, such as sslmode or host=/socket/directory,
 // and those of every Locker: see [lock.Open]. The TTL is from 1 s to 24 h, and cannot be
@@ -80,8 +79,10 @@ type Options struct {
 	// "interlock" if empty; at most 128 bytes, without a zero byte.
 	Prefix string
 
-	// MaxWaiters limits the connections on which a Locker waits for locks, or holds locks
-	// that it has waited for: 8 if it is 0, none if it is negative. Further waiters poll.
+	// MaxWaiters limits the extra connections on which a Locker waits for locks, or holds locks
+	// that it has waited for. Further waiters poll. A negative number stands for none. With 0,
+	// waiters open up to 8 while less than a third of the server's connections are in use, and
+	// none behind a pooler.
 	MaxWaiters int
 
 	// Logger gets a warning when the server's timeline has changed, as after a

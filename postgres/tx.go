@@ -95,6 +95,12 @@ var txTry = fmt.Sprintf(`SELECT FROM generate_series(1, CASE WHEN pg_is_in_recov
 	WHEN NOT pg_try_advisory_xact_lock($1::bigint) THEN %d WHEN pg_try_advisory_xact_lock($2::bigint) THEN %d ELSE %d END)`,
 	txOnStandby, txIsolated, txBehind, txLocked, txFirst)
 
+// txBlock replaces lockMode.blockQuietly for a user who may not use PL/pgSQL.
+const txBlock = "SELECT pg_advisory_xact_lock(current_setting('interlock.key')::bigint), pg_sleep(0)"
+
+// txConfirm returns a row if the transaction has the lock $1, after the lock delay.
+var txConfirm = "SELECT WHERE CASE WHEN pg_try_advisory_xact_lock($1::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
+
 func lockInTx(ctx context.Context, tx txConn, key int64, name string) error {
 	switch outcome, err := tx.exec(ctx, txSQL(txTry, queueKey(key), key)); {
 	case err != nil, outcome == txLocked:
@@ -114,40 +120,37 @@ func lockInTx(ctx context.Context, tx txConn, key int64, name string) error {
 func waitInTx(ctx context.Context, tx txConn, key int64, name string, first bool) error {
 	seen := holderHistory{began: driver.Now()}
 	deadlockCheck := seen.began.Add(time.Second)
+	block := exclusiveMode.blockQuietly.sql
 	for {
-		t, wanted := seen.nextSlice(first), queueKey(key)
+		t, wanted, livenessKeys, delay := seen.nextSlice(first), queueKey(key), array(), time.Duration(0)
 		if first {
-			wanted = key
+			wanted, livenessKeys, delay = key, array(seen.livenessKeys...), seen.delay()
 		}
-		const lockThen = "SELECT CASE WHEN pg_advisory_xact_lock($1::bigint) IS NOT NULL THEN "
-		block := txSQL(lockThen+"pg_sleep(0) END", wanted)
 		if !seen.looked {
-			t.align = 0 // a short wait logs no timeout
-		} else if first {
-			block = txSQL(lockThen+sleepLockDelay("$2::text", "$3")+" END", wanted, array(seen.livenessKeys...), seen.delay().Milliseconds())
+			t.align = 0 // a short wait needs no second slice
 		}
 		limit := "$1"
 		if now := driver.Now(); deadlockCheck.Reached(now) {
 			limit = "(SELECT setting::int + $1::bigint FROM pg_settings WHERE name = 'deadlock_timeout')"
 			deadlockCheck = now.Add(deadlockCheckInterval)
 		}
-		_, err := tx.exec(ctx,
+		got, err := tx.exec(ctx,
 			txSQL("SAVEPOINT interlock"),
-			txSQL("SELECT set_config('interlock.lock_timeout', current_setting('lock_timeout'), true), "+setLockTimeout(limit, "$2"), t.limit.Milliseconds(), t.align.Milliseconds()),
-			block,
+			txSQL("SELECT set_config('interlock.lock_timeout', current_setting('lock_timeout'), true), set_config('interlock.key', $3::bigint::text, true), "+
+				setLockTimeout(limit, "$2"), t.limit.Milliseconds(), t.align.Milliseconds(), wanted),
+			txSQL(block),
 			txSQL("SELECT set_config('lock_timeout', current_setting('interlock.lock_timeout'), true)"),
-			txSQL("RELEASE SAVEPOINT interlock"))
-		behind, timedOut := !first, isCode(err, "55P03")
-		switch {
-		case timedOut:
-			if _, err := tx.exec(ctx, txSQL("ROLLBACK TO SAVEPOINT interlock"), txSQL("RELEASE SAVEPOINT interlock")); err != nil {
-				return err
-			}
-		case err != nil, first:
-			return err
-		default:
-			first = true
+			txSQL("RELEASE SAVEPOINT interlock"),
+			txSQL(txConfirm, wanted, livenessKeys, delay.Milliseconds()))
+		if noPLpgSQL := block != txBlock && isCode(err, "42501", "42704"); noPLpgSQL || isCode(err, "55P03") {
+			got, block = 0, txBlock
+			_, err = tx.exec(ctx, txSQL("ROLLBACK TO SAVEPOINT interlock"), txSQL("RELEASE SAVEPOINT interlock"))
 		}
+		behind, timedOut := !first, got == 0
+		if err != nil || first && !timedOut {
+			return err
+		}
+		first = first || !timedOut
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", ctx.Err(), &lock.HeldError{Name: name})
 		}

@@ -144,7 +144,7 @@ func TestLockDelayCoversTheSecondInLine(t *testing.T) {
 
 func TestLockDelayCoversTransactions(t *testing.T) {
 	t.Parallel()
-	s := own(t)
+	s := own(t, "log_statement=all")
 	p, url := via(t, s)
 	admin := poolOf(t, s.URL())
 	h, err := openURL(t, url).Acquire(t.Context(), "n")
@@ -153,9 +153,12 @@ func TestLockDelayCoversTransactions(t *testing.T) {
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- pgx.BeginFunc(ctx, admin, func(tx pgx.Tx) error { return InTx(ctx, tx, "", "n") }) }()
-	within(t, 20*time.Second, "two slices are over", func() bool { return countInLog(t, s, "lock timeout") >= 2 })
+	within(t, 20*time.Second, "two slices are over", func() bool { return countInLog(t, s, "RELEASE SAVEPOINT") >= 3 })
 	p.Forget()
 	if must(t, <-done); h.Err() == nil {
 		t.Error("two have the lock")
+	}
+	if n := countInLog(t, s, "ERROR"); n > 0 {
+		t.Errorf("%d errors in the server's log", n)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -78,8 +80,16 @@ func TestWaitersWithoutPLpgSQL(t *testing.T) {
 	url := strings.Replace(s.URL(), "postgres@", "plain@", 1)
 	h, err := lockerOn(t, url, Options{}).Acquire(t.Context(), "n")
 	must(t, err)
+	other, err := lockerOn(t, url, Options{}).Acquire(t.Context(), "other")
+	must(t, err)
 	waiter := acquireInBackground(t, lockerOn(t, url, Options{}), "n")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	pool, done := poolOf(t, url), make(chan error, 1)
+	go func() { done <- pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return InTx(ctx, tx, "", "other") }) }()
 	time.Sleep(3 * slice)
 	must(t, h.Release(t.Context()))
+	must(t, other.Release(t.Context()))
 	must(t, next(t, "the lock, once it is free", waiter).Release(t.Context()))
+	must(t, <-done)
 }

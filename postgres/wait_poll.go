@@ -123,9 +123,7 @@ func (p *poller) handle(r *round, try *driver.Claim) bool {
 	switch {
 	case r.err != nil, try != nil && try.Err != nil:
 		p.st.free(try)
-		if r.err != nil {
-			p.seen.update(lockTable{}, p.key, false) // the holder may be cut off too
-		}
+		p.seen.update(lockTable{}, p.key, false) // the holder may be cut off too
 		select {
 		case <-time.After(max(p.seen.delay(), maxPause)):
 		case <-p.st.life.Done():

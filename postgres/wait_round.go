@@ -56,7 +56,7 @@ func (w *waiter) joinRound(pause time.Duration, try *driver.Claim, look bool) *r
 	if r == nil {
 		r = &round{members: make(map[*waiter]*driver.Claim), done: make(chan struct{})}
 		ws.rounds[key] = r
-		go r.run(w.st, key) // its members wait for it
+		w.st.bg.Go(func() { r.run(w.st, key) })
 	}
 	r.members[w], r.looked = try, r.looked || look
 	return r
