@@ -26,8 +26,3 @@ func callBeforeConnect(ctx context.Context, hook func(context.Context, *pgx.Conn
 	}
 	return nil
 }
-
-// interruptible is [await.Call].
-func interruptible[T any](ctx context.Context, call func() (T, error), discard func(T)) (T, error) {
-	return await.Call(ctx, call, discard)
-}
