@@ -94,9 +94,9 @@ const (
 	// LateLocks means that new locks are granted up to Exception.For late after the action.
 	LateLocks Outcome = "new locks delayed"
 	// Refused means that Lockers from before get ErrRefused, which also ends leader.Run.
-	Refused Outcome = "reopen"
+	Refused Outcome = "refused"
 	// OldAddress means that a connection stays in use after its host name has moved.
-	OldAddress Outcome = "keeps old address"
+	OldAddress Outcome = "old address used"
 )
 
 // Selector chooses set-ups.

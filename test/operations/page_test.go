@@ -18,7 +18,11 @@ var update = flag.Bool("update", false, "write the table into docs/production.md
 
 const pagePath = "../../docs/production.md"
 
-var pageSection = regexp.MustCompile(`(?s)<!-- operations:[^\n]*-->\n(.*)<!-- /operations -->`)
+var (
+	pageSection = regexp.MustCompile(`(?s)<!-- operations:[^\n]*-->\n(.*)<!-- /operations -->`)
+	// settingName matches a word with an underscore, which the page shows as code.
+	settingName = regexp.MustCompile(` ([a-z]+(?:_[a-z]+)+)\b`)
+)
 
 // TestPage compares the table in the manual with the declarations that the cells assert.
 func TestPage(t *testing.T) {
@@ -58,27 +62,43 @@ func (m *matrix) render() string {
 			head, rule = head+" "+string(operation.name)+" |", rule+"---|"
 		}
 		fmt.Fprintf(&page, "\n%s\n%s\n", head, rule)
-		for _, setup := range m.setups {
-			fmt.Fprintf(&page, "| [%s](backends/%s.md) |", setup.Name, setup.Page)
-			for _, operation := range group.operations {
-				fmt.Fprintf(&page, " %s |", m.renderCell(position{setup.Name, operation.name}, func(reason string) int {
-					if !slices.Contains(notes[first:], reason) {
-						notes = append(notes, reason)
-					}
-					return first + slices.Index(notes[first:], reason) + 1
-				}))
+		page.WriteString(m.renderRows(group.operations, func(reason string) int {
+			if !slices.Contains(notes[first:], reason) {
+				notes = append(notes, reason)
 			}
-			page.WriteString("\n")
-		}
+			return first + slices.Index(notes[first:], reason) + 1
+		}))
 		page.WriteString("\n")
 		for i := first; i < len(notes); i++ {
-			fmt.Fprintf(&page, "%d. %s\n", i+1, notes[i])
+			fmt.Fprintf(&page, "%d. %s\n", i+1, settingName.ReplaceAllString(notes[i], " `$1`"))
 		}
 		if len(notes) > first {
 			page.WriteString("\n")
 		}
 	}
 	return page.String()
+}
+
+// renderRows returns one row for all set-ups of a store that have the same results.
+func (m *matrix) renderRows(columns []description, note func(reason string) int) string {
+	type row struct{ page, results string }
+	var rows []row
+	names := make(map[row][]string)
+	for _, setup := range m.setups {
+		r := row{page: setup.Page}
+		for _, operation := range columns {
+			r.results += " " + m.renderCell(position{setup.Name, operation.name}, note) + " |"
+		}
+		if names[r] == nil {
+			rows = append(rows, r)
+		}
+		names[r] = append(names[r], setup.Name)
+	}
+	var text strings.Builder
+	for _, r := range rows {
+		fmt.Fprintf(&text, "| [%s](backends/%s.md) |%s\n", strings.Join(names[r], ", "), r.page, r.results)
+	}
+	return text.String()
 }
 
 // renderCell returns the outcomes of an operation's variants. note returns the number of a reason.
