@@ -215,3 +215,28 @@ func TestReplace_ClosesOnlyOnceANewConnectionWorks(t *testing.T) {
 		}
 	})
 }
+
+func TestAwait_FailsOnlyWithoutAnyAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := New(Config{Lookup: func(ctx context.Context, host string) ([]string, error) {
+			switch host {
+			case "slow.test":
+				<-ctx.Done()
+			case "good.test":
+				return []string{"127.0.0.1"}, nil
+			}
+			return nil, errors.New("no such host")
+		}})
+		defer d.Close()
+		began := time.Now()
+		if err := d.Await(t.Context(), []string{"slow.test:1", "gone.test:1", "good.test:1"}, time.Second); err != nil || time.Since(began) != time.Second {
+			t.Errorf("with one good name: %v after %v", err, time.Since(began))
+		}
+		if addrs := d.Addrs("good.test:1"); len(addrs) != 1 || addrs[0] != "127.0.0.1:1" {
+			t.Errorf("the good name has the addresses %v", addrs)
+		}
+		if err := d.Await(t.Context(), []string{"gone.test:1"}, time.Second); err == nil {
+			t.Error("no error without a good name")
+		}
+	})
+}
