@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 )
@@ -34,32 +35,64 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if _, err := client.NewConnector(config); err != nil {
 		return nil, fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
 	}
-	dialer := attachDialer(config, nil)
+	d := attachDialer(config, nil)
 	return leasetable.Open(ctx, leasetable.Source{
-		Size: tableConns, Close: dialer.Close, Permanent: isPermanent,
-		Connect:   func(ctx context.Context) (leasetable.Conn, error) { return connectTable(ctx, config.Clone()) },
+		Size: tableConns, Close: d.Close, Permanent: isPermanent,
+		Connect:   func(ctx context.Context) (leasetable.Conn, error) { return connectTable(ctx, d, config) },
 		OpenError: func(err error) error { return errclass.Classify(err, isSetupMistake) },
 	}, leasetable.MySQL, o)
 }
 
-// connectTable makes one connection. It changes config.
-func connectTable(ctx context.Context, config *client.Config) (leasetable.Conn, error) {
+// connectTable tries the addresses of the host until one is writable. Whether the last will do is
+// up to the store.
+func connectTable(ctx context.Context, d *dialer.Dialer, config *client.Config) (leasetable.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	var c leasetable.SQLConn
+	var addrs []string
+	if host, _, err := net.SplitHostPort(config.Addr); err == nil && config.Net != "unix" {
+		if addrs, err = d.Lookup(ctx, host); err != nil {
+			return nil, fmt.Errorf("resolving the host: %w", err)
+		}
+	}
+	for range len(addrs) - 1 {
+		if c, ok := connectIfWritable(ctx, config); ok {
+			return c, nil
+		}
+	}
+	return loginForTable(ctx, config)
+}
+
+// connectIfWritable puts the address last if it fails.
+func connectIfWritable(ctx context.Context, config *client.Config) (leasetable.SQLConn, bool) {
+	ctx, cancel := context.WithTimeout(ctx, leasetable.AddressTimeout)
+	defer cancel()
+	c, err := loginForTable(ctx, config)
+	if err == nil {
+		var readOnly bool
+		if c.Conn.QueryRowContext(ctx, "SELECT "+leasetable.MySQLReadOnly).Scan(&readOnly) == nil && !readOnly {
+			return c, true
+		}
+		c.Release(true)
+	}
+	dialer.Avoid(c.Net)
+	return c, false
+}
+
+// loginForTable makes one connection. After an error only its field Net may be set.
+func loginForTable(ctx context.Context, config *client.Config) (c leasetable.SQLConn, err error) {
 	dial := config.DialFunc
+	config = config.Clone()
 	config.DialFunc = func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
 		c.Net, err = dial(ctx, network, addr)
 		return c.Net, err
 	}
 	connector, err := client.NewConnector(config)
 	if err != nil {
-		return nil, err
+		return c, err
 	}
 	c.DB = sql.OpenDB(connector)
 	if c.Conn, err = c.DB.Conn(ctx); err != nil {
 		_ = c.DB.Close() // it has no connection
-		return nil, err
 	}
-	return c, nil
+	return c, err
 }

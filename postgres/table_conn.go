@@ -19,12 +19,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 )
 
-const (
-	// tableAddressTimeout is the default limit of a login at one of several addresses.
-	tableAddressTimeout = 3 * time.Second
-	// cancelTimeout bounds a cancel request, during which its connection still counts for the pool.
-	cancelTimeout = time.Second
-)
+// cancelTimeout bounds a cancel request, during which its connection still counts for the pool.
+const cancelTimeout = time.Second
 
 // tableLoginKey marks the context of a login. pgx dials with another one to cancel a statement.
 type tableLoginKey struct{}
@@ -78,7 +74,7 @@ func (tc *tableConnector) login(ctx context.Context, writable bool) (leasetable.
 	}
 	if config.ConnectTimeout == 0 {
 		if config.ConnectTimeout = callbackTimeout; several {
-			config.ConnectTimeout = tableAddressTimeout
+			config.ConnectTimeout = leasetable.AddressTimeout
 		}
 	}
 	if several && writable {

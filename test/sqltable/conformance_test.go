@@ -20,7 +20,7 @@ import (
 const manyConnections = "max_connections=400" // the suite has dozens of clients at a time
 
 func TestConformancePostgres(t *testing.T) {
-	conform(t, conformance.Subject{}, func() *database {
+	conform(t, conformance.Subject{Maintenance: true}, func() *database {
 		d := startPostgres(t, manyConnections)
 		hba := filepath.Join(d.server.(*testserver.Postgres).Dir(), "pg_hba.conf")
 		must(t, os.WriteFile(hba, []byte("host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"), 0o600))
@@ -30,7 +30,7 @@ func TestConformancePostgres(t *testing.T) {
 }
 
 func TestConformanceBehindPgBouncer_Long(t *testing.T) {
-	conform(t, conformance.Subject{Without: []string{"Login"}}, func() *database { // the pooler has its own passwords
+	conform(t, conformance.Subject{Maintenance: true, Without: []string{"Login"}}, func() *database { // the pooler has its own passwords
 		d := startPostgres(t)
 		// By default PgBouncer refuses everybody for 15 s after the server was away.
 		d.url = tableURL(testserver.NeedPgBouncer(t, d.server.(*testserver.Postgres), "transaction",
@@ -62,7 +62,7 @@ func TestConformanceMariaDB_Long(t *testing.T) { conformMySQL(t, false) }
 func TestConformanceMySQL_Extra(t *testing.T)  { conformMySQL(t, true) }
 
 func conformMySQL(t *testing.T, mysql bool) {
-	conform(t, conformance.Subject{}, func() *database {
+	conform(t, conformance.Subject{Maintenance: true}, func() *database {
 		return startMySQL(t, testserver.MariaDBOptions{MySQL: mysql, Args: []string{"--" + manyConnections}})
 	})
 }

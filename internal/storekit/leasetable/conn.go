@@ -6,7 +6,11 @@ import (
 	"database/sql"
 	sqldriver "database/sql/driver"
 	"net"
+	"time"
 )
+
+// AddressTimeout limits a login at one of several addresses, so that a silent one leaves time for the next.
+const AddressTimeout = 3 * time.Second
 
 // Source is where a store gets its connections.
 type Source struct {

@@ -54,6 +54,9 @@ const PostgresReadOnlyByCatalog = `COALESCE((SELECT setconfig::text ~* 'default_
 	AND setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database()))
 	AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user) ORDER BY setrole DESC, setdatabase DESC LIMIT 1), false)`
 
+// MySQLReadOnly is true on a read-only server, which by itself does not stop an administrator.
+const MySQLReadOnly = "(CONCAT(@@read_only) NOT IN ('0', 'OFF'))"
+
 // MySQL is the dialect of MySQL 5.7, MariaDB 10.2 and later.
 var MySQL = &Dialect{
 	backend: "mysql+table", quote: "`",
@@ -65,7 +68,7 @@ var MySQL = &Dialect{
 		IF(@@autocommit, '', 'autocommit is off: add autocommit=1 to the DSN'),
 		CASE WHEN @@innodb_flush_log_at_trx_commit NOT IN (1, 3) THEN 'innodb_flush_log_at_trx_commit is not 1'
 		WHEN @@log_bin AND @@sync_binlog <> 1 THEN 'the binary log is on, and sync_binlog is not 1' ELSE '' END`,
-	readOnly:  "(CONCAT(@@read_only) NOT IN ('0', 'OFF'))", // the server itself does not stop an administrator
+	readOnly:  MySQLReadOnly,
 	neighbors: `SELECT count(*) FROM information_schema.tables WHERE table_schema = ? AND table_name <> ?`,
 	durability: `SELECT CONCAT('the table has the engine ', engine, ', not InnoDB') FROM information_schema.tables
 		WHERE table_schema = ? AND table_name = ? AND engine <> 'InnoDB'`,

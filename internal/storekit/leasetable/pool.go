@@ -45,7 +45,7 @@ type pool struct {
 	slots   chan struct{}             // has an element for each connection, from Connect to Release
 	open    atomic.Int64              // connections that are idle or in use
 	failed  atomic.Pointer[time.Time] // the last attempt to connect, if it failed
-	stalled atomic.Bool               // an attempt to connect takes longer than a statement has waited
+	pending atomic.Pointer[time.Time] // since when attempts to connect have had no outcome
 
 	mu      sync.Mutex // for sending on idle and reserve
 	idle    chan *member
@@ -145,9 +145,7 @@ func (p *pool) await(ctx context.Context) (*member, error) {
 				return m, nil
 			}
 		case <-impatient:
-			if reserve = p.reserve; patience > 0 && int64(len(p.slots)) > p.open.Load() {
-				p.stalled.Store(true)
-			}
+			reserve = p.reserve
 		case m := <-reserve:
 			if p.isAlive(ctx, m) {
 				return m, nil
@@ -177,16 +175,19 @@ func (p *pool) plan(ctx, waiting context.Context) (_ context.Context, pause, pat
 	if failed := p.failed.Load(); failed != nil && p.open.Load() > 0 {
 		pause = connectPause - time.Since(*failed)
 	}
-	if pause > 0 || p.stalled.Load() {
+	if pause > 0 {
 		patience = 0
+	} else if pending := p.pending.Load(); pending != nil {
+		patience -= time.Since(*pending)
 	}
 	return connectCtx, pause, patience
 }
 
 // connect fills a slot, and sends the outcome unless the caller has left.
 func (p *pool) connect(ctx context.Context, outcome chan<- attempt, left <-chan struct{}) {
+	p.pending.CompareAndSwap(nil, new(time.Now()))
 	m, err := p.newMember(ctx)
-	p.stalled.Store(false)
+	p.pending.Store(nil)
 	if err == nil {
 		p.failed.Store(nil)
 	} else if ctx.Err() == nil {
