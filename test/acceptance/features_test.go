@@ -40,7 +40,7 @@ func TestFeatureTable(t *testing.T) {
 		if r.store == "file" {
 			d.URL = "file://" + durableDir(t)
 		} else if r.store != "memory" {
-			d = deploy(t, stores[r.store], catalog.Options{})
+			d = deploy(t, replicated(r.store), catalog.Options{})
 		}
 		table += fmt.Sprintf("| [%s](docs/backends/%s.md) | `%s` | %s |\n", r.title, cmp.Or(stores[r.store].Page, r.store), r.example, strings.Join(features(t, d), " | "))
 	}

@@ -48,11 +48,7 @@ func TestScenarios(t *testing.T) {
 					t.Parallel()
 					d := shared
 					if name == "restart" {
-						s := shared.Setup
-						if store == "etcd" || store == "zookeeper" {
-							s = catalog.Named(store + "-cluster")
-						}
-						d = deploy(t, s, catalog.Options{})
+						d = deploy(t, replicated(store), catalog.Options{})
 					}
 					d.AwaitQuarantine(t)
 					scenario(t, d)

@@ -12,6 +12,14 @@ import (
 // stores has a set-up for each URL scheme.
 var stores = catalog.Stores()
 
+// replicated returns a store's set-up with three members where it has a quorum of its own.
+func replicated(store string) catalog.Setup {
+	if store == "etcd" || store == "zookeeper" {
+		return catalog.Named(store + "-cluster")
+	}
+	return stores[store]
+}
+
 // deployment is a running store.
 type deployment struct {
 	*catalog.Deployment

@@ -76,9 +76,11 @@ func deployPostgres(poolMode string) func(testing.TB, Options) *Deployment {
 		Printed(t, PagePath("postgres"), `Rights needed \| to log in`)
 		p := &Postgres{options: testserver.PostgresOptions{Own: true, Stock: !o.Tuned, TLS: o.TLS, Settings: o.Settings}}
 		p.Primary = testserver.NeedPostgres(t, p.options)
-		editFile(t, filepath.Join(p.Primary.Dir(), "pg_hba.conf"), func(text string) string {
-			return "host all " + User + " 127.0.0.0/8 scram-sha-256\n" + text
-		})
+		if !o.NoLogin { // which also works in a container, whose files are out of reach
+			editFile(t, filepath.Join(p.Primary.Dir(), "pg_hba.conf"), func(text string) string {
+				return "host all " + User + " 127.0.0.0/8 scram-sha-256\n" + text
+			})
+		}
 		ExecSQL(t, "pgx", p.Primary.URL(), "SELECT pg_reload_conf()", "CREATE ROLE "+User+" LOGIN PASSWORD '"+Password+"'", "CREATE DATABASE app")
 		d := &Deployment{Certs: p.Primary.Certs(), Servers: []Server{p.Primary}, Admin: p}
 		if poolMode != "" {
