@@ -15,6 +15,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -89,7 +90,11 @@ func (n *node) open(ctx context.Context) error {
 	}
 	cannotPublish, err := redisconn.CheckRights(ctx, n.client, n.s.keyspace.Internal(), n.channels, false)
 	n.cannotPublish.Store(cannotPublish)
-	return cmp.Or(err, redisconn.Explain(probeErr)) // the first names the command that is refused
+	err = cmp.Or(err, redisconn.Explain(probeErr)) // the first names the command that is refused
+	if probeErr != nil && errors.Is(err, driver.ErrUnavailable) && !redisconn.Unsent(probeErr) && strings.Contains(probeErr.Error(), "script") {
+		return fmt.Errorf("%w: the server cannot run the lock script: %s", lock.ErrRefused, strings.TrimPrefix(err.Error(), driver.ErrUnavailable.Error()+": "))
+	}
+	return err
 }
 
 // handshake checks the server on a new connection. If the server was restarted, it gets a new

@@ -26,6 +26,7 @@ func (prelude) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.Pro
 func (p prelude) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
 		if args := cmd.Args(); args[0] == "eval" {
+			defer func(source any) { args[1] = source }(args[1]) // a hook that changes arguments is refused
 			args[1] = fmt.Sprint(p, "\n", args[1])
 		}
 		return next(ctx, cmd)
