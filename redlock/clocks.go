@@ -26,6 +26,7 @@ type clocks struct {
 type clock struct {
 	ahead  time.Duration
 	fuzz   time.Duration  // the greatest error of ahead
+	doubt  time.Duration  // the greatest error of a reference since then: see settle
 	at     driver.Instant // when it was measured; zero for never
 	until  driver.Instant // a server has no vote before this
 	skewed bool           // nor while it is far from a majority that agrees
@@ -50,13 +51,13 @@ func (c *clock) slack(now driver.Instant) time.Duration {
 	if c.at.IsZero() {
 		return clocksApart / 2 // half, since two clocks are compared
 	}
-	return c.fuzz + clockSlack + min(now.Sub(c.at)/clockDrift, clocksApart/2)
+	return c.fuzz + c.doubt + clockSlack + min(now.Sub(c.at)/clockDrift, clocksApart/2)
 }
 
 // see stores a measurement, unless the one before is more precise and agrees with it.
 func (c *clock) see(ahead, fuzz time.Duration, now driver.Instant) {
 	if c.at.IsZero() || fuzz <= c.slack(now) || (ahead-c.ahead).Abs() > fuzz+c.slack(now) {
-		c.ahead, c.fuzz, c.at = ahead, fuzz, now
+		c.ahead, c.fuzz, c.doubt, c.at = ahead, fuzz, 0, now
 	}
 }
 
@@ -65,6 +66,7 @@ type clockCheck struct {
 	now     driver.Instant
 	shift   time.Duration // how far the majority's clock is ahead of ours, which counts from base
 	fuzz    time.Duration // the greatest error of shift
+	doubt   time.Duration // the greatest error of the stored measurement that shift relies on
 	servers []reading
 	seen    int  // how many servers have a reading
 	most    int  // how many are level
@@ -112,11 +114,12 @@ func (c *clocks) compare(now driver.Instant, samples []sample) clockCheck {
 	}
 	j.level(j.shift, j.fuzz)
 	j.sure = j.sure || j.most >= c.quorum
-	// The tolerance of the comparison must not become the error of what settle stores: it would
-	// grow with each look.
-	for i, first := 0, true; i < len(j.servers); i++ {
-		if r := &j.servers[i]; r.level && (first || r.fuzz < j.fuzz) {
-			j.shift, j.fuzz, first = r.moved, r.fuzz, false
+	// The best-known clock is the reference. The tolerance of the comparison must not become the
+	// error of what settle stores: it would grow with each look.
+	var best *reading
+	for i := range j.servers {
+		if r := &j.servers[i]; r.level && (best == nil || r.slack < best.slack) {
+			best, j.shift, j.fuzz, j.doubt = r, r.moved, r.fuzz, c.servers[i].fuzz+c.servers[i].doubt
 		}
 	}
 	return j
@@ -149,12 +152,14 @@ func (c *clocks) settle(j *clockCheck) {
 	if j.seen < c.quorum {
 		return
 	}
+	// New measurements inherit the reference's error, so old ones may be off against them by that much.
+	c.ours.doubt = max(c.ours.doubt, j.doubt)
 	c.ours.see(j.shift, j.fuzz, j.now)
 	for i, r := range j.servers {
-		if !r.seen {
+		s := &c.servers[i]
+		if s.doubt = max(s.doubt, j.doubt); !r.seen {
 			continue
 		}
-		s := &c.servers[i]
 		s.see(r.clock-j.shift, r.fuzz+j.fuzz, j.now)
 		if !r.level || !j.sure {
 			s.until = j.now.Add(c.maxTTL)

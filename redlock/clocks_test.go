@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -85,5 +86,35 @@ func TestSmallJumpIsSeenAfterManyLooks(t *testing.T) {
 	}
 	if j := look(after+time.Second, 50*time.Millisecond); c.steady(j, 1) || !c.steady(j, 0) || !c.steady(j, 2) {
 		t.Errorf("a jump of 50 ms was not noticed, or in the wrong server: %+v", j.servers)
+	}
+}
+
+// On a busy machine some requests and replies are late, and some servers miss a comparison.
+// The error bounds do not add up over several comparisons, so a few of such runs are misjudged.
+func TestCompare_DelaysAreNoJump(t *testing.T) {
+	wrong := 0
+	for seed := range uint64(3000) {
+		random, c := rand.New(rand.NewPCG(seed, 0)), newClocks(3, time.Minute)
+		delay := func() time.Duration {
+			return time.Duration(random.Int64N(int64([]time.Duration{time.Millisecond, time.Millisecond, 40 * time.Millisecond, 400 * time.Millisecond}[random.IntN(4)])))
+		}
+		for look := range 100 {
+			after := time.Duration(look) * time.Second
+			sent, samples, absent := c.base.Add(after), make([]sample, 3), random.IntN(5)
+			for i := range samples {
+				if there := delay(); i != absent {
+					samples[i] = sample{sent: sent, got: sent.Add(there + delay()), clock: 1000*time.Hour + after + there + time.Duration(i)*30*time.Millisecond}
+				}
+			}
+			j := c.compare(sent.Add(800*time.Millisecond), samples)
+			c.settle(&j)
+			if slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return i != absent && !c.steady(&j, i) }) {
+				wrong++
+				break
+			}
+		}
+	}
+	if wrong > 30 {
+		t.Errorf("in %d of 3000 runs a server lost its vote, and no clock jumped; want at most 1 %%", wrong)
 	}
 }
