@@ -13,8 +13,9 @@ import (
 
 func TestQuarantine_EndsWhileTheLockerIsIdle_Long(t *testing.T) {
 	t.Parallel()
-	ss := start(t, 2, testserver.RedisOptions{}) // both are needed
+	ss := start(t, 2, testserver.RedisOptions{})                                // both are needed
 	l := open1(t, urlOf(ss.addrs(), "max_ttl=2s&ttl=2s&conn_max_idle_time=1s")) // or the Pool reconnects, and finds out
+	time.Sleep(3 * time.Second)                                                 // its Pools go idle
 	must(t, ss[0].Restart())
 	must(t, admin(t, ss[1].Addr()).FlushAll(t.Context()).Err())
 	for _, addr := range ss.addrs() {
