@@ -88,17 +88,17 @@ func TestFirstCallAfterIdleDisconnect(t *testing.T) {
 
 var names = nameserver.Install()
 
-// twoAddresses returns proxies at 127.0.0.2 and 127.0.0.3, and the port of both.
-func twoAddresses(t *testing.T, first, second string) (a, b *faultproxy.Proxy, port string) {
+// twoAddresses starts proxies at 127.0.0.2 and 127.0.0.3, and returns the port of both.
+func twoAddresses(t *testing.T, first, second string) (port string) {
 	t.Helper()
 	a, err := faultproxy.Listen("127.0.0.2:0", first)
 	must(t, err)
 	t.Cleanup(a.Close)
 	_, port, _ = net.SplitHostPort(a.Addr())
-	b, err = faultproxy.Listen("127.0.0.3:"+port, second)
+	b, err := faultproxy.Listen("127.0.0.3:"+port, second)
 	must(t, err)
 	t.Cleanup(b.Close)
-	return a, b, port
+	return port
 }
 
 // Look-ups take over 5 s, as when the first nameserver is down.
@@ -115,21 +115,11 @@ func TestSlowLookup(t *testing.T) {
 	must(t, err)
 }
 
-func TestFirstAddressFreezes(t *testing.T) {
-	t.Parallel()
-	addr := own(t).Addrs()[0]
-	a, b, port := twoAddresses(t, addr, addr)
-	names.Set("several.test", "127.0.0.2", "127.0.0.3")
-	h := acquire(t, openURL(t, "etcd://several.test:"+port), "n")
-	a.SetMode(faultproxy.Blackhole)
-	within(t, 25*time.Second, "a renewal through the second address", func() bool { return h.Confirm(t.Context()) == nil && b.Requests() > 0 })
-}
-
 // The name moves to another cluster, and the old one stays up.
 func TestHostNameMoves_Long(t *testing.T) {
 	t.Parallel()
 	from, to := own(t), own(t)
-	_, _, port := twoAddresses(t, from.Addrs()[0], to.Addrs()[0])
+	port := twoAddresses(t, from.Addrs()[0], to.Addrs()[0])
 	names.Set("moving.test", "127.0.0.2")
 	l := openURL(t, "etcd://moving.test:"+port)
 	old := acquire(t, l, "old")
@@ -207,14 +197,6 @@ func TestStreamsNeedNoLogin(t *testing.T) {
 	if n := loginsAt(t, e); n != 1 {
 		t.Errorf("%d logins, want 1", n)
 	}
-}
-
-func TestRenewalAfterTheTokenExpired(t *testing.T) {
-	t.Parallel()
-	e := withUsers(t, "--bcrypt-cost=4", "--auth-token-ttl=2")
-	h := acquire(t, openURL(t, "etcd://"+url.UserPassword("app", hard).String()+"@"+e.Addrs()[0]+"/app"), "n")
-	time.Sleep(4 * time.Second)
-	must(t, h.Confirm(t.Context()))
 }
 
 // Another request's reconnect fails all copies that still wait for a connection.

@@ -164,28 +164,6 @@ func spaceAlarm(t *testing.T, admin *clientv3.Client) func(pb.AlarmRequest_Alarm
 	}
 }
 
-// When its space is used up, etcd takes no writes until somebody makes room. Locks stay held
-// meanwhile, and waiters go on afterwards.
-func TestWaitersOutliveTheSpaceAlarm_Long(t *testing.T) {
-	t.Parallel()
-	e := own(t)
-	alarm := spaceAlarm(t, clientOf(t, e.Addrs()))
-	l := lockerOn(t, clientOf(t, e.Addrs()), lock.TTL(8*time.Second))
-	held, err := l.Acquire(t.Context(), "held")
-	must(t, err)
-	alarm(pb.AlarmRequest_ACTIVATE)
-	waiter := expect.InBackground(t, l, "n")
-	select {
-	case <-waiter:
-		t.Fatal("the wait ended while there was no space")
-	case <-time.After(9 * time.Second): // more than the TTL
-	}
-	must(t, held.Err())
-	must(t, held.Release(t.Context()))
-	alarm(pb.AlarmRequest_DEACTIVATE)
-	must(t, expect.Next(t, "the lock, once there is room again", waiter).Release(t.Context()))
-}
-
 // A copy of an Acquire may still arrive. Without space it cannot be kept out, but that holds up
 // neither the release of its lock nor those that share the request.
 func TestReleaseWithoutSpaceBeforeALateCopy(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
@@ -55,6 +56,10 @@ func TestNameMoves_Long(t *testing.T) {
 	l := lockerByName(t, options(z), func() []string { return []string{*addr.Load()} })
 	h, err := l.Acquire(t.Context(), "n")
 	must(t, err)
+
+	addr.Store(new(liar(t, func() []byte { return frame(nil) }, nil))) // it accepts connections, but no session
+	time.Sleep(dialer.LookupInterval + probeTimeout)
+	must(t, h.Confirm(t.Context()))
 
 	same := proxyTo(t, z)
 	addr.Store(new(same.Addr()))

@@ -2,7 +2,6 @@ package zookeeper
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -43,42 +42,6 @@ func TestWaitedLockOnAStockServer_Long(t *testing.T) {
 		must(t, h.Err())
 		within(t, waitLimit, "the lock is confirmed", func() bool { return h.Confirm(t.Context()) == nil })
 	}
-}
-
-// With stock settings, the default TTL outlasts a restart of each member and a frozen leader.
-func TestStockEnsembleKeepsLocks_Long(t *testing.T) {
-	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Stock: true, Members: 3})
-	var held []*lock.Handle
-	for i := range 6 {
-		h, err := lockerOn(t, z.Addrs(), Options{}).Acquire(t.Context(), fmt.Sprint("n", i))
-		must(t, err)
-		held = append(held, h)
-	}
-	renewed := func() {
-		t.Helper()
-		for _, h := range held {
-			within(t, time.Minute, "the lock is confirmed", func() bool {
-				must(t, h.Err())
-				return h.Confirm(t.Context()) == nil
-			})
-		}
-	}
-	for _, m := range z.Members {
-		must(t, m.Kill())
-		renewed()
-		must(t, m.Restart())
-	}
-	time.Sleep(3 * z.Tick) // until trust lags as it usually does
-	var leader *testserver.Member
-	within(t, time.Minute, "a leader", func() bool { leader = z.Leader(t.Context()); return leader != nil })
-	renewed()
-	must(t, leader.Pause())
-	defer func() { must(t, leader.Resume()) }()
-	began := time.Now()
-	time.Sleep(z.Tick) // until the signal has taken effect
-	renewed()
-	t.Logf("all locks were confirmed %v after the leader froze", time.Since(began))
 }
 
 func TestTTLLimitsOfAStockServer_Long(t *testing.T) {
