@@ -130,6 +130,9 @@ func movedNameLeavesRunningServer(_ context.Context, t *T) error {
 	s.dns.Set(hostName, secondIP)
 	t.pause(followBound)
 	before := s.second.Requests()
+	if w.held == "" { // a session cannot move, so it may stay if the new address has the same server
+		before = 0
+	}
 	w.mustLock("the server is at both addresses")
 	if s.second.Requests() == before {
 		return timingf("%v after a host name moved, the client still uses the old address for new locks", followBound)

@@ -25,20 +25,25 @@ const probeKey = "interlock-probe"
 // connection, which may reach another of the usual three API servers.
 func (l *leases) checkServer(ctx context.Context) error {
 	request := l.request(http.MethodGet, l.namespace).Name(leaseName(probeKey))
-	for attempt, again := 0, true; attempt < 2 && again; attempt++ {
+	for range 2 {
 		limited, cancel := context.WithTimeout(ctx, connectTimeout)
 		header, err := l.sendOnce(limited, request, nil)
 		cancel()
-		switch {
-		case isMissingLease(err) && header.Get("Date") != "":
+		if isMissingLease(err) && header.Get("Date") != "" {
 			return nil
-		case apierrors.IsTooManyRequests(err):
-			sleep(ctx, retryAfter(header))
-		case header == nil || statusCode(err)/100 == 5:
+		}
+		throttled := apierrors.IsTooManyRequests(err)
+		if header != nil && statusCode(err)/100 != 5 && !throttled {
+			break // a refusal may come from a server that is starting, which l.do finds out
+		}
+		pause := 100 * time.Millisecond
+		if throttled {
+			pause = retryAfter(header)
+		} else {
 			l.disconnect()
-			sleep(ctx, 100*time.Millisecond)
-		default:
-			again = false
+		}
+		if !sleep(ctx, pause) {
+			return errclass.Classify(l.explain(err, "get"), l.isSetupMistake)
 		}
 	}
 	date, err := l.do(ctx, request, nil)

@@ -10,6 +10,9 @@
 // update that compares the resourceVersion. Tokens follow the resourceVersion, so deleting
 // a Lease does not set them back.
 //
+// Each write stores the whole Lease in the cluster's etcd. So while a Locker writes more than
+// 16 MiB a minute, its new holders wait, and TryAcquire returns ErrUnavailable.
+//
 // # How it waits
 //
 // Waiters queue in the Lease, and watch it.
