@@ -203,13 +203,17 @@ func kubeFillQuota(c *Cell) {
 		limit = `{count/leases.coordination.k8s.io: "1"}`
 		quota = `{apiVersion: v1, kind: ResourceQuota, metadata: {name: leases}, spec: {hard: ` + limit + `}, status: {hard: ` + limit + `, used: ` + limit + `}}`
 	)
+	useKnownName := func() {
+		h, err := c.Open(c.Store.URL).Acquire(c.Bounded(), "known")
+		c.Must(err)
+		c.Must(h.Release(c.Bounded()))
+	}
+	useKnownName()
 	kubeDo(c, http.MethodPost, kubeNamespace+"/resourcequotas", quota, nil)
 	kubeDo(c, http.MethodPut, kubeNamespace+"/resourcequotas/leases/status", quota, nil)
 	c.AwaitRenewals()
 	c.CheckOpenLockers()
-	h, err := c.Open(c.Store.URL).Acquire(c.Bounded(), TurnsLock)
-	c.Must(err)
-	c.Must(h.Release(c.Bounded()))
+	useKnownName()
 	kubeDo(c, http.MethodDelete, kubeNamespace+"/resourcequotas/leases", "", nil)
 }
 
