@@ -76,6 +76,9 @@ func postgresDBClient(driverName string) func(context.Context, string, []lock.Se
 		if !strings.Contains(url, "sslmode=") {
 			url = WithQuery(url, "sslmode=disable") // lib/pq requires TLS by default
 		}
+		if driverName == "postgres" {
+			url = hostsInQuery(url)
+		}
 		db, err := sql.Open(driverName, strings.Replace(url, "+table://", "://", 1))
 		if err != nil {
 			return nil, nil, err
@@ -84,6 +87,21 @@ func postgresDBClient(driverName string) func(context.Context, string, []lock.Se
 		l, err := sqltable.New(ctx, db, sqltable.Postgres, sqltable.Options{}, opts...)
 		return l, dbCloser{db}, err
 	}
+}
+
+// hostsInQuery moves a list of hosts to the parameters, where lib/pq expects it.
+func hostsInQuery(url string) string {
+	_, rest, _ := strings.Cut(url, "@")
+	addrs, _, _ := strings.Cut(rest, "/")
+	if !strings.Contains(addrs, ",") {
+		return url
+	}
+	var hosts, ports []string
+	for addr := range strings.SplitSeq(addrs, ",") {
+		host, port, _ := strings.Cut(addr, ":")
+		hosts, ports = append(hosts, host), append(ports, port)
+	}
+	return WithQuery(strings.Replace(url, addrs, "", 1), "host="+strings.Join(hosts, ",")+"&port="+strings.Join(ports, ","))
 }
 
 // dbCloser does not wait, as a sql.DB does, for statements that hang.

@@ -20,7 +20,7 @@ const tableEditedLock = "edited"
 
 // What is special to the SQL table. The files of Postgres and MySQL have the other actions.
 func init() {
-	table, sqlite := onPage("sqltable"), named("sqlite-table")
+	table, sqlite, libPQ := onPage("sqltable"), named("sqlite-table"), named("postgres-table-pq")
 	servers, ownDB := table.but(sqlite), named("postgres-table-pgx", "postgres-table-pq")
 	lacks(sqlite, "The store has no server.", Switchover, Failover, CannotServe, NewMember, Resharding, NewPassword, TokenExpires)
 	lacks(ownDB, "Your sql.DB makes the connections, so it must fetch the tokens.", TokenExpires)
@@ -31,6 +31,8 @@ func init() {
 			catalog.ExecSQL(c, "pgx", standby.URL(), "ALTER DATABASE app RESET default_transaction_read_only")
 		}),
 		Action{Operation: Failover, Variant: "synchronous", On: named("postgres-table*"), Takes: 90 * time.Second, Routed: true, Do: tablePromoteSynchronousStandby},
+		Action{Operation: Failover, Variant: "synchronous", On: libPQ, Takes: 90 * time.Second, Routed: true, Do: tableThenReset(tablePromoteSynchronousStandby)},
+		Action{Operation: NameMoves, On: libPQ, Takes: 40 * time.Second, Routed: true, Do: tableThenReset(moveNames)},
 		Action{Operation: StoreFull, On: table, Takes: time.Minute, Do: tableFill},
 		Action{Operation: OpenTransaction, On: servers, Takes: time.Minute, Do: tableDeleteWithoutCommit},
 		Action{Operation: OpenTransaction, On: sqlite, Takes: 40 * time.Second, Do: tableLockSQLite},
@@ -90,6 +92,17 @@ func tablePromoteSynchronousStandby(c *Cell) {
 	c.release(h)
 	c.Move(pgFront(c), front)
 	time.Sleep(followTimeout)
+}
+
+// tableThenReset ends an action with a reset of the connections to the old address. lib/pq
+// cannot give up a statement that gets no answer, so until then it keeps a goroutine and a socket.
+func tableThenReset(do func(*Cell)) func(*Cell) {
+	return func(c *Cell) {
+		old := c.Proxy(pgFront(c))
+		do(c)
+		c.AwaitRenewals()
+		old.Cut()
+	}
 }
 
 // tableFill has triggers raise the server's error for a full disk: first for new rows, then for all writes.
