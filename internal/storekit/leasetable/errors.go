@@ -19,7 +19,7 @@ var (
 	errNoTable  = errors.New("the lock table is missing or not accessible")
 	errNoRows   = fmt.Errorf("%w: the server returned no rows: check sql_select_limit", lock.ErrRefused)
 	errReadOnly = errors.New("the server is read-only or a replica: connect to the primary")
-	errRowLock  = fmt.Errorf("%w: another transaction has locked the lock's row: commit it or roll it back", driver.ErrUnavailable)
+	errRowLock  = fmt.Errorf("%w: another transaction has locked the lock's row: it is still open, or its commit waits for a standby", driver.ErrUnavailable)
 )
 
 // errorClass says what the store does about an error. Whether that is permanent is up to package errclass.
