@@ -33,6 +33,11 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		found, err := s.checkServer(ctx, s.client)
 		return append(all, found...), err
 	}
+	if s.cannotAsk.Load() {
+		all = append(all, checkup.Finding{
+			Grave: true, What: "the user may not call ASKING", Why: "locks are refused or lost while their hash slot migrates", Mend: "grant +asking",
+		})
+	}
 	var mu sync.Mutex
 	err = s.masters.ForEachMaster(ctx, func(ctx context.Context, master *goredis.Client) error {
 		found, err := s.checkServer(ctx, master)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +15,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -201,6 +204,14 @@ func TestCluster(t *testing.T) {
 		rules := append([]any{"acl", "setuser", "u", "reset", "on", ">pw", "~app:*", "&app:*", "+cluster|slots", "+command"}, asAny(rights)...)
 		must(t, admin.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error { return node.Do(ctx, rules...).Err() }))
 		lifeCycle(t, strings.Replace(clusterURL(c, "?prefix=app:"), "://", "://u:pw@", 1), true)
+		for _, want := range []int{1, 0} {
+			if got := openStore(t, strings.Replace(clusterURL(c, "?prefix=app:"), "://", "://u:pw@", 1)).Warnings(); len(got) != want {
+				t.Errorf("warnings %q, want %d about ASKING", got, want)
+			}
+			must(t, admin.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
+				return node.Do(ctx, "acl", "setuser", "u", "+asking").Err()
+			}))
+		}
 	})
 
 	t.Run("residue", func(t *testing.T) {
@@ -233,6 +244,50 @@ func TestCluster(t *testing.T) {
 			return strings.Contains(err.Error(), "CLUSTERDOWN")
 		})
 	})
+}
+
+// heldInCluster returns n held locks that are on the first of three masters, or on the others.
+func heldInCluster(t *testing.T, l lock.Locker, n int, onFirst bool, opts ...lock.Option) []*lock.Handle {
+	t.Helper()
+	held := make([]*lock.Handle, n)
+	var next atomic.Int64
+	var takers sync.WaitGroup
+	for first := range min(n, 500) {
+		takers.Go(func() {
+			for i := first; i < n; {
+				name := strconv.FormatInt(next.Add(1), 10)
+				if isFirst := redisconn.HashSlot(name) < redisconn.HashSlots/3; isFirst != onFirst {
+					continue
+				}
+				var err error
+				if held[i], err = l.Acquire(t.Context(), name, opts...); err != nil {
+					t.Error(err)
+					return
+				}
+				i += 500
+			}
+		})
+	}
+	if takers.Wait(); t.Failed() {
+		t.FailNow()
+	}
+	return held
+}
+
+func TestRenew_OneMasterOfManyLocksIsSilent_Long(t *testing.T) {
+	c := testserver.NeedRedisCluster(t, 3)
+	for _, node := range c.Nodes {
+		must(t, adminOf(t, node).ConfigSet(t.Context(), "cluster-node-timeout", "60000").Err())
+	}
+	l := openLocker(t, clusterURL(c, ""), lock.Logger(slog.New(slog.DiscardHandler)))
+	held := heldInCluster(t, l, 20_000, true)
+	held = append(held, heldInCluster(t, l, 20, false, lock.TTL(3*time.Second))...)
+	must(t, c.Nodes[0].Pause())
+	time.Sleep(14 * time.Second) // every lock is due meanwhile
+	must(t, c.Nodes[0].Resume())
+	if lost := slices.DeleteFunc(held, func(h *lock.Handle) bool { return h.Err() == nil }); len(lost) > 0 {
+		t.Errorf("%d locks were lost, the last with TTL %v", len(lost), lost[len(lost)-1].TTL())
+	}
 }
 
 // When a node has died, the Locker soon finds the one that has its slots now.

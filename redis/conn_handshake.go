@@ -43,8 +43,15 @@ func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 	}
 	if isCluster {
 		err = cluster.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
-			if _, err := checkNode(ctx, node, o); errors.Is(err, driver.ErrUnsupported) {
+			_, err := checkNode(ctx, node, o)
+			if errors.Is(err, driver.ErrUnsupported) {
 				return err
+			}
+			if err == nil && s.cluster {
+				asking, next := redisconn.Command("asking"), redisconn.Command("time") // ASKING lasts for one command
+				if redisconn.Send(ctx, node, &asking, &next); goredis.HasErrorPrefix(asking.Err(), "NOPERM") {
+					s.cannotAsk.Store(true)
+				}
 			}
 			return nil // the others can serve while this node is down
 		})

@@ -2,62 +2,53 @@ package redis
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
-	"io"
 	"net"
-	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/testrig/nameserver"
+	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
-// fakeDNS makes every name resolve to 127.0.0.N for the given Ns, after a delay. The test must
-// not be parallel.
-func fakeDNS(t *testing.T, delay time.Duration, hosts ...byte) {
-	before := net.DefaultResolver
-	t.Cleanup(func() { net.DefaultResolver = before })
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		go func() {
-			defer server.Close()
-			var size uint16
-			binary.Read(server, binary.BigEndian, &size)
-			m := make([]byte, size)
-			if _, err := io.ReadFull(server, m); err != nil || size == 0 {
-				return
-			}
-			m = m[:12+slices.Index(m[12:], 0)+5] // header and question
-			m[2], m[3], m[11] = 0x81, 0x80, 0
-			if m[len(m)-3] == 1 { // type A
-				m[7] = byte(len(hosts))
-				for _, n := range hosts {
-					m = slices.Concat(m, []byte{0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, n})
-				}
-			}
-			time.Sleep(delay)
-			server.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(m))), m...))
-		}()
-		return timeless{client}, nil
-	}}
-}
+// dns is the resolver of all tests.
+var dns = nameserver.Install()
 
 func TestSlowLookup_Long(t *testing.T) {
-	srv := startServer(t)
-	fakeDNS(t, 5100*time.Millisecond, 1)
-	h, err := openLocker(t, fmt.Sprint("redis://locks.test.:", srv.Port())).TryAcquire(t.Context(), "n")
+	t.Parallel()
+	dns.Set("slow.test", "127.0.0.1")
+	dns.Delay("slow.test", 4*time.Second) // longer than a dial may take
+	h, err := openLocker(t, fmt.Sprint("redis://slow.test.:", startServer(t).Port())).TryAcquire(t.Context(), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 }
 
-func TestFirstAddressIsDown(t *testing.T) {
-	srv := startServer(t)
-	fakeDNS(t, 0, 2, 1)
-	_, err := openLocker(t, fmt.Sprint("redis://locks.test.:", srv.Port())).TryAcquire(t.Context(), "n")
+func TestRenew_NameHasAReplicaToo(t *testing.T) {
+	old := startServer(t)
+	first, err := faultproxy.Listen("127.0.0.2:0", old.Addr())
 	must(t, err)
+	t.Cleanup(first.Close)
+	_, port, _ := net.SplitHostPort(first.Addr())
+	promoted := testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: old.Redis})
+	second, err := faultproxy.Listen("127.0.0.3:"+port, promoted.Addr())
+	must(t, err)
+	t.Cleanup(second.Close)
+	dns.Set("pair.test", "127.0.0.2", "127.0.0.3")
+	client := goredis.NewClient(&goredis.Options{Addr: "pair.test.:" + port})
+	t.Cleanup(func() { client.Close() })
+	held := []claim{openStore(t, "redis://pair.test.:"+port).lock(t, "URL"), onClient(t, client, Options{}).lock(t, "client")}
+	admin, replica := old.admin(), adminOf(t, promoted)
+	within(t, 20*time.Second, "the handover to begin", func() bool { return admin.Do(t.Context(), "failover").Err() == nil })
+	within(t, 20*time.Second, "the new master", func() bool { return strings.Contains(replica.Info(t.Context()).Val(), "role:master") })
+	for _, c := range held {
+		renewsWithin(t, c, 4)
+	}
 }
 
 func TestSlowConnectAfterARest_Long(t *testing.T) {

@@ -120,6 +120,16 @@ func TestHooks_GetPlainArguments(t *testing.T) {
 	}
 }
 
+// The zero Client stands for a version of go-redis that keeps its hooks elsewhere.
+func TestWarnings_HooksAreUnreadable(t *testing.T) {
+	if got := (&store{client: new(goredis.Client)}).Warnings(); len(got) != 1 || !strings.Contains(got[0], goredis.Version()) {
+		t.Errorf("with unreadable hooks: %q", got)
+	}
+	if got := onClient(t, startServer(t).admin(), Options{}).Warnings(); got != nil {
+		t.Errorf("with this version of go-redis: %q", got)
+	}
+}
+
 // The fence's keys are the application's. The server does not know its script yet.
 func TestFence_HookPrefixesKeysOnce(t *testing.T) {
 	ctx, addrs := t.Context(), testserver.NeedRedisCluster(t, 3).Addrs()

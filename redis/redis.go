@@ -71,7 +71,7 @@
 //	+zadd +zrem +zrange +zrank +hset +hget +hdel +publish +subscribe
 //
 // +incr as well for fencing=counter, +wait for replicas, and in a Cluster
-// +cluster|slots and +command. +info is needed to check the eviction policy;
+// +cluster|slots, +command and +asking. +info is needed to check the eviction policy;
 // without it that is not checked. Without the channels, +publish or +subscribe,
 // waiters have to ask by themselves. If another right is missing, opening the Locker fails
 // and says which.
@@ -201,6 +201,7 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	}
 	if o.Counter {
 		s.counters = &counters{prefix: keyspace.Internal(), cluster: s.sharded}
+		s.counters.key("") // searches the tags now, not within the first request's time
 	}
 	var again func(context.Context)
 	if owned == nil && !o.AllowEviction && s.pool == nil {

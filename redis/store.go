@@ -23,6 +23,7 @@ type store struct {
 	cluster     bool
 	sharded     bool        // a script is limited to one hash slot: a Cluster, also behind one endpoint
 	renewSingly atomic.Bool // a proxy has failed or misrouted a script that renewed several locks
+	cannotAsk   atomic.Bool // a Cluster's master does not permit ASKING
 	counters    *counters   // nil without tokens
 	replicas    replicas
 	sub         *redisconn.Subscription
@@ -53,6 +54,9 @@ func (s *store) Traits() driver.Traits {
 func (s *store) Warnings() []string {
 	if warning := redisconn.HookWarning(s.client); warning != "" {
 		return []string{"locks share the client's pipeline pool, because the Locker " + warning}
+	}
+	if s.cannotAsk.Load() {
+		return []string{"the user may not call ASKING, so locks are refused or lost while their hash slot migrates: grant +asking"}
 	}
 	return nil
 }

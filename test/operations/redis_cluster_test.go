@@ -18,6 +18,10 @@ func init() {
 	define(
 		Action{Operation: Switchover, On: on, Takes: 40 * time.Second, Do: func(c *Cell) { clusterPromote(c) }},
 		Action{Operation: Failover, On: on, Takes: 40 * time.Second, Do: func(c *Cell) { clusterPromote(c, "takeover") }},
+		Action{ // with the timeout that the page asks for
+			Operation: SilentMember, On: on, Takes: 2 * time.Minute, Do: pauseEach,
+			Options: catalog.Options{Settings: []string{"--cluster-node-timeout", "5000"}},
+		},
 		Action{Operation: NewMember, On: on, Takes: 30 * time.Second, Do: clusterAddMaster},
 		Action{Operation: Resharding, On: on, Takes: 50 * time.Second, Do: clusterReshard},
 		Action{

@@ -13,6 +13,7 @@ import (
 func init() {
 	on := named("redis-sentinel")
 	define(
+		Action{Operation: Restart, On: on, Takes: 80 * time.Second, Do: sentinelRestartEach},
 		Action{Operation: Switchover, On: on, Takes: 30 * time.Second, Do: sentinelSwitchOver},
 		Action{Operation: Failover, On: on, Takes: 40 * time.Second, Do: sentinelFailOver},
 		Action{Operation: SilentMember, Variant: "host", On: on, Takes: 40 * time.Second, Do: sentinelPauseHost},
@@ -58,6 +59,22 @@ func sentinelSwitchOver(c *Cell) {
 	host, port := sentinelPromote(c)
 	redisDo(c, old, "replicaof", host, port)
 	redisDo(c, old, "client", "unpause")
+}
+
+// sentinelRestartEach restarts the master last, after a switchover.
+func sentinelRestartEach(c *Cell) {
+	r := redisAdmin(c)
+	for _, replica := range r.Replicas {
+		c.Must(replica.Restart())
+		redisAwaitInfo(c, replica, "master_link_status:up")
+	}
+	for _, sentinel := range r.Sentinels {
+		c.Must(sentinel.Restart())
+		c.AwaitRenewals()
+	}
+	sentinelSwitchOver(c)
+	redisDo(c, r.Masters, "config", "rewrite")
+	c.Must(r.Masters[0].Restart())
 }
 
 func sentinelFailOver(c *Cell) {

@@ -82,8 +82,12 @@ func MayHaveHooks(client goredis.UniversalClient) bool {
 // hookLoader returns a function that reads the current hooks of client, or nil. go-redis keeps
 // them in an immutable struct behind an atomic.Pointer.
 func hookLoader(client *goredis.Client) func() []goredis.Hook {
-	state := reflect.ValueOf(client).Elem().FieldByName("state")
-	if state.Kind() != reflect.Pointer || state.IsNil() {
+	stateField, ok := reflect.TypeFor[goredis.Client]().FieldByName("state")
+	if !ok {
+		return nil
+	}
+	state, err := reflect.ValueOf(client).Elem().FieldByIndexErr(stateField.Index)
+	if err != nil || state.Kind() != reflect.Pointer || state.IsNil() {
 		return nil
 	}
 	load, ok := state.Type().MethodByName("Load")
