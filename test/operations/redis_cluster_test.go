@@ -44,7 +44,11 @@ func init() {
 func clusterPromote(c *Cell, option ...any) {
 	r := redisAdmin(c)
 	for i := range r.Replicas {
-		redisDo(c, r.Replicas[i:i+1], append([]any{"cluster", "failover"}, option...)...)
+		replica := redisClient(c, r.Replicas[i])
+		c.Await("a replica to win its election", func() bool { // the server gives an attempt up after 5 s
+			redisDo(c, r.Replicas[i:i+1], append([]any{"cluster", "failover"}, option...)...)
+			return eventually(10*time.Second, func() bool { return strings.Contains(replica.Info(c.Context()).Val(), "role:master") })
+		})
 		redisAwaitInfo(c, r.Masters[i], "role:slave")
 		c.AwaitRenewals()
 	}
