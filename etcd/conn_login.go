@@ -26,7 +26,7 @@ type logins struct {
 
 	mu    sync.Mutex
 	now   *loginCall // under way, or refused within refusalPause
-	token string // of the last successful login
+	token string     // of the last successful login
 }
 
 type streamKey struct{}
