@@ -11,6 +11,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -138,6 +139,7 @@ func (c *Cell) startApplication() {
 	c.campaign(holder.fenced)
 	c.Await("a leader", func() bool { return c.leader() != nil })
 	c.campaign(c.open("standby", c.tokenURL()))
+	c.Await("the first turn", func() bool { return slices.Contains(c.grantedNames(), TurnsLock) })
 }
 
 // stopApplication releases all locks and closes all Lockers. It may be called again.

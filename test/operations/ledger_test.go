@@ -87,7 +87,8 @@ func (c *Cell) granted(h *lock.Handle, k kind, floor lock.Token) {
 		c.checkToken(name, token, floor)
 	}
 	if began := time.Now(); c.overfull(name) {
-		for c.pause(20*time.Millisecond) && c.overfull(name) {
+		for c.running.Err() == nil && c.overfull(name) {
+			time.Sleep(20 * time.Millisecond)
 		}
 		lasted := time.Since(began).Round(time.Millisecond)
 		c.observe(observation{outcome: TwoHolders, lock: name, lasted: lasted, detail: fmt.Sprintf("%q for %v", name, lasted)})
