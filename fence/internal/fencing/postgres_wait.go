@@ -60,7 +60,7 @@ END LOOP; END $$`
 // raiseShown is Statements.raise for Postgres with the advisory locks.
 func raiseShown(ctx context.Context, tx Conn, table string, resource []byte, token int64) (highest int64, err error) {
 	sum := sha256.Sum256(append([]byte("interlock fence "+table+" "), resource...))
-	key := int64(binary.BigEndian.Uint64(sum[:])) //nolint:gosec // any 64 bits
+	key := int64(binary.BigEndian.Uint64(sum[:]))
 	err = tx.Scan(ctx, &highest, strings.ReplaceAll(postgresTryRaise, "{table}", table), resource, token, key)
 	if !errors.Is(err, sql.ErrNoRows) {
 		return highest, err

@@ -40,7 +40,7 @@ func (h *host) update(addrs []string) {
 			added = append(added, a)
 		}
 	}
-	h.addrs = append(added, slices.DeleteFunc(h.addrs, func(a string) bool { return !slices.Contains(addrs, a) })...)
+	h.addrs = slices.Concat(added, slices.DeleteFunc(h.addrs, func(a string) bool { return !slices.Contains(addrs, a) }))
 }
 
 // host returns the host of a name, and follows it from now on.
