@@ -64,7 +64,7 @@ func (s *site) witness(ttl time.Duration) *witness {
 	w.mustLock("nothing has happened yet")
 	if s.t.has(needRejoin) {
 		w.held = s.t.name()
-		w.take("held", w.held, w.ttl, false)
+		w.take("held", w.held, w.ttl)
 	}
 	return w
 }

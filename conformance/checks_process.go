@@ -102,7 +102,7 @@ func stoppedHolder(ctx context.Context, t *T) error {
 	for range t.count(2, 20) {
 		name := t.name()
 		holder := t.child()
-		old := holder.take("h", name, ttl, false)
+		old := holder.take("h", name, ttl)
 		holder.watch("h")
 		t.pause(ttl / 2)
 		holder.stop()
@@ -142,7 +142,7 @@ func stoppedHolderKeeps(ctx context.Context, t *T) error {
 	c, name := t.open(), t.name()
 	ttl := t.ttl(300 * time.Millisecond)
 	holder := t.child()
-	holder.take("h", name, ttl, false)
+	holder.take("h", name, ttl)
 	holder.stop()
 	for end := time.Now().Add(4 * ttl); time.Now().Before(end); t.pause(ttl / 5) {
 		c.mustBeHeld(name, "its holder is stopped, and not dead")
@@ -172,7 +172,7 @@ func crashFrees(ctx context.Context, t *T) error {
 	}
 	for range t.count(3, 50) {
 		holder := t.child()
-		r := holder.take("h", name, ttl, false)
+		r := holder.take("h", name, ttl)
 		if t.promise().Fencing != lock.FencingNone && r.Token <= last {
 			return fmt.Errorf("a holder got token %d after one with %d: %w", r.Token, last, errFalls)
 		}

@@ -150,8 +150,8 @@ func (c *process) do(o order) (reply, error) {
 }
 
 // take makes the child acquire a lock. Later orders name its handle as.
-func (c *process) take(as, name string, ttl time.Duration, noRenew bool) reply {
-	r, err := c.do(order{Op: "take", As: as, Name: name, TTL: ttl, NoRenew: noRenew, Wait: true, Within: opBound})
+func (c *process) take(as, name string, ttl time.Duration) reply {
+	r, err := c.do(order{Op: "take", As: as, Name: name, TTL: ttl, Wait: true, Within: opBound})
 	if err != nil {
 		c.t.fail("acquiring in a child process: %w", err)
 	}
