@@ -34,6 +34,7 @@ SELECT json_build_object(
 			NOT BETWEEN interval '1 ms' AND $1::int * interval '1 s'
 		THEN set_config('idle_in_transaction_session_timeout', $1::int || 's', true) END,
 	'count', CASE WHEN $1::int > 0 AND has_function_privilege('pg_try_advisory_xact_lock(bigint)', 'EXECUTE')
+			AND EXISTS (SELECT FROM pg_catalog.pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
 		THEN set_config('interlock.fence_count', (coalesce(nullif(current_setting('interlock.fence_count', true), ''), '0')::int + 1)::text, true)::int END,
 	'role', quote_ident(current_user),
 	'tables', (
