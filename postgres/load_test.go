@@ -137,6 +137,23 @@ func TestOneConnectionIsEnough(t *testing.T) {
 	must(t, free.Release(t.Context()))
 }
 
+func TestTryAcquire_WaiterYieldsWhenLoginFails(t *testing.T) {
+	t.Parallel()
+	s := databaseFor(t)
+	admin := poolOf(t, s.URL())
+	execAll(t, admin, "CREATE ROLE revoked LOGIN")
+	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	must(t, err)
+	l := openURL(t, strings.Replace(s.URL(), "postgres@", "revoked@", 1)+"&lock_max_waiters=0")
+	waiter := acquireInBackground(t, l, "n")
+	seesHolder(t, admin, "n")
+	execAll(t, admin, "ALTER ROLE revoked NOLOGIN")
+	_, err = l.TryAcquire(t.Context(), "free")
+	must(t, err)
+	must(t, h.Release(t.Context()))
+	next(t, "the waiter", waiter)
+}
+
 func TestReleasedLocksReserveNoRoom(t *testing.T) {
 	t.Parallel()
 	s := own(t, "max_locks_per_transaction=10", "max_connections=40")

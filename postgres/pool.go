@@ -104,8 +104,8 @@ func (p *sessionPool) drain(s *session) {
 	}
 }
 
-// enter is like ready, but opens a session if necessary. If the server has no connection
-// left, a waiter gives up its session: see isNeeded.
+// enter is like ready, but opens a session if necessary. If that fails, a waiter gives
+// up its session: see isNeeded.
 func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,7 +127,7 @@ func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, e
 		var err error
 		if d == nil || d.err == nil {
 			d, err = p.dial(ttl)
-		} else if !isOutOfConnections(d.err) || !blocked {
+		} else if !blocked {
 			err = d.err
 		}
 		if err != nil {

@@ -43,7 +43,7 @@ type poller struct {
 // returns nil if the wait is over or the claims should try to take the lock. With pollFirst
 // it leaves the sessions to others until it has polled once.
 func (w *waiter) pollUntilSession(seen *holderHistory, pollFirst bool) *session {
-	p := poller{waiter: w, seen: seen, hurry: true}
+	p := poller{waiter: w, seen: seen, hurry: !pollFirst}
 	var r *round
 	var try *driver.Claim
 	defer func() {

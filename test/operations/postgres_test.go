@@ -56,6 +56,10 @@ func init() {
 			Because: "If the new address leads to the same server, a session stays where it is, since its locks would end with it.",
 		},
 		Exception{
+			On: named("postgres-pgbouncer"), In: []Operation{NoConnections}, Variants: []string{"limit"}, Outcome: LateLocks, Maybe: true, For: 15 * time.Second,
+			Because: "After the server has refused a login, PgBouncer tries no other for server_login_retry, which is 15 s by default.",
+		},
+		Exception{
 			On: advisory, In: []Operation{NewPassword}, Outcome: Refused,
 			Because: "A password in the URL cannot change. Held locks are kept. Use a passfile or BeforeConnect, which are read for each connection.",
 		},
