@@ -34,11 +34,6 @@ func (s *blocking) Do(ctx context.Context, claims []*driver.Claim) {
 	s.fake.Do(ctx, claims)
 }
 
-// sharded has a server for each first letter of a name.
-type sharded struct{ *blocking }
-
-func (sharded) ServerOf(name string) string { return name[:1] }
-
 func holdMany(t *testing.T, l Locker, prefix string, n int) []*Handle {
 	t.Helper()
 	hs := make([]*Handle, n)
@@ -83,22 +78,4 @@ func TestRenew_OneNameBlocksItsBatch(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestAcquire_OtherServerIsSilent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newBlocking(1)
-		l, _ := on(t, sharded{s}, TTL(12*time.Second))
-		holdMany(t, l, "a", 5000)
-		healthy := holdMany(t, l, "b", 20)
-		s.blocked.Store(new("a"))
-		time.Sleep(14 * time.Second)
-		began := time.Now()
-		holdMany(t, l, "b-new", 1)
-		if lost, took := countLost(healthy), time.Since(began); lost > 0 || took > 10*time.Millisecond {
-			t.Errorf("on the healthy server %d locks were lost, and a new one took %v", lost, took)
-		}
-		s.blocked.Store(nil)
-		time.Sleep(10 * time.Second) // for the releases that hang
-	})
 }

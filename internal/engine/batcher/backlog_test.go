@@ -75,3 +75,28 @@ func TestSend_OutageKeepsFullBatches(t *testing.T) {
 		}
 	})
 }
+
+// sharded has a server for names of each length.
+type sharded struct{ *blocking }
+
+func (sharded) ServerOf(name string) string { return strconv.Itoa(len(name)) }
+
+func TestDo_OtherServerIsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &blocking{blocked: func(c *driver.Claim) bool { return len(c.Name) == 3 }}
+		b := open(t, sharded{s}, 4, 2, nil)
+		done := make(chan int)
+		go func() {
+			unanswered, _ := s.round(b, 1000)
+			done <- unanswered
+		}()
+		time.Sleep(time.Second)
+		began, r := time.Now(), &batcher.Request{Claim: driver.Claim{Name: "a"}, Timeout: time.Second}
+		if err := b.Do(t.Context(), t.Context(), r); err != nil || r.Claim.State != driver.Granted || time.Since(began) > time.Millisecond {
+			t.Errorf("on a healthy server: %v, %+v after %v", err, r.Claim.Answer, time.Since(began))
+		}
+		if unanswered := <-done; unanswered != 900 {
+			t.Errorf("%d claims had no answer, want the 900 of the silent server", unanswered)
+		}
+	})
+}
