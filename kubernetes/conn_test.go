@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -160,7 +161,12 @@ func TestAcquire_OverWriteBudget(t *testing.T) {
 	t.Parallel()
 	m := startMock(t)
 	url := m.url(t, fixedToken)
-	l, rival := openURL(t, url), openURL(t, url)
+	backend, err := lock.OpenBackend(bounded(t), url)
+	must(t, err)
+	l, err := lock.New(backend)
+	must(t, err)
+	defer l.Close()
+	rival := openURL(t, url)
 	contended, err := rival.Acquire(bounded(t), "contended")
 	must(t, err)
 	waited := make(chan error, 1)
@@ -173,26 +179,35 @@ func TestAcquire_OverWriteBudget(t *testing.T) {
 		return err == nil && len(entries) == 2
 	})
 
+	// A slow machine cannot write fast enough to use the budget up, so the test sets its level.
+	budget := &backend.(*store).leases.budget
+	setLevel := func(level time.Duration) (was, is driver.Instant) {
+		budget.mu.Lock()
+		defer budget.mu.Unlock()
+		was, budget.emptyAt = budget.emptyAt, driver.Now().Add(level)
+		return was, budget.emptyAt
+	}
+	_, before := setLevel(50 * time.Second)
+	written := m.written.Load()
 	var readers []*lock.Handle
-	began, owner := time.Now(), lock.Owner(strings.Repeat("%", 256))
-	for err == nil && len(readers) < 250 {
-		var h *lock.Handle
-		if h, err = l.TryAcquire(bounded(t), "catalog", lock.Shared(), owner, lock.TTL(time.Hour)); err == nil {
-			readers = append(readers, h)
-		}
-		for i := 0; err == nil && i < 4; i++ { // uses the budget up faster than a slow machine gets it back
-			err = readers[0].Extend(bounded(t), time.Hour)
-		}
+	for range 20 {
+		h, err := l.TryAcquire(bounded(t), "catalog", lock.Shared(), lock.Owner(strings.Repeat("%", 256)))
+		must(t, err)
+		readers = append(readers, h)
 	}
+	written = m.written.Load() - written
+	after, _ := setLevel(2 * time.Minute)
+	if counted := int64(after.Sub(before).Minutes() * bytesPerMinute); counted < written*3/4 || counted > written*5/4 {
+		t.Errorf("%d bytes were written, and %d counted", written, counted)
+	}
+	_, err = l.TryAcquire(bounded(t), "new")
 	wantError(t, err, lock.ErrUnavailable, "16 MiB")
-	if written, most := m.written.Load(), bytesPerMinute*(1.1+time.Since(began).Minutes()); written < bytesPerMinute || float64(written) > most {
-		t.Errorf("%d bytes were written; want %d to %.0f", written, bytesPerMinute, most)
-	}
 
 	must(t, readers[0].Confirm(bounded(t)))
 	must(t, readers[1].Release(bounded(t)))
 	must(t, contended.Release(bounded(t)))
 	must(t, <-waited)
+	setLevel(time.Minute + 300*time.Millisecond)
 	_, err = l.Acquire(bounded(t), "later")
 	must(t, err)
 }

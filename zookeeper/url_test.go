@@ -48,7 +48,7 @@ func FuzzURL(f *testing.F) {
 		if !expect.ValidURL(t, "zk://app:"+expect.Secret+"@127.0.0.1", rest, func(u *driver.URL) (err error) { o, err = parseOptions(u); return err }) {
 			return
 		}
-		if !path.IsAbs(o.Prefix) || o.Prefix == "/" || path.Clean(o.Prefix) != o.Prefix || strings.Contains(o.Prefix, "~") || o.Tick <= 0 || len(o.ACL) == 0 {
+		if !path.IsAbs(o.Prefix) || o.Prefix == "/" || path.Clean(o.Prefix) != o.Prefix || strings.Contains(o.Prefix, "~") || o.Tick <= 0 || len(o.ownACL()) == 0 {
 			t.Errorf("%q was accepted with prefix %q, tick %v and ACL %v", rest, o.Prefix, o.Tick, o.ACL)
 		}
 	})
