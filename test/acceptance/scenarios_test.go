@@ -274,13 +274,14 @@ func restart(t *testing.T, d *deployment) {
 	defer finish()
 	finished := make(chan error, 1)
 	go func() { finished <- w.record("running", h, func() error { <-job.Done(); return nil }) }()
-	waiters := replicate(3, "waiter", func(name string) *process {
-		return w.runAtTerminal(name, shortJob, "--wait", "3m", "report").prints("waiting for")
-	})
 	if d.Name == "redlock" {
 		d.Servers = d.Servers[:1] // the next may follow only after max_ttl
 	}
-	bursts.do(func() {
+	var waiters []*process
+	bursts.do(func() { // with the waiters, or the wait for this turn would use up theirs
+		waiters = replicate(3, "waiter", func(name string) *process {
+			return w.runAtTerminal(name, shortJob, "--wait", "3m", "report").prints("waiting for")
+		})
 		for _, server := range d.Servers {
 			must(t, server.Restart())
 		}
