@@ -37,6 +37,7 @@ func init() {
 		Action{Operation: Migration, On: advisory, Takes: 20 * time.Second, Do: pgMigrate},
 	)
 	const endsWithConnection = "An advisory lock ends with its connection, and no other server has it."
+	const loginRetry = "After the server has refused a login, PgBouncer tries no other for server_login_retry, which is 15 s by default."
 	except(
 		Exception{On: advisory, In: []Operation{Restart, Switchover, Failover, DNSOutage, NameMoves}, Outcome: LocksLost, Because: endsWithConnection},
 		Exception{
@@ -57,7 +58,10 @@ func init() {
 		},
 		Exception{
 			On: named("postgres-pgbouncer"), In: []Operation{NoConnections}, Variants: []string{"limit"}, Outcome: LateLocks, Maybe: true, For: 15 * time.Second,
-			Because: "After the server has refused a login, PgBouncer tries no other for server_login_retry, which is 15 s by default.",
+			Because: loginRetry,
+		},
+		Exception{ // a login needs room in the lock table too
+			On: named("postgres-pgbouncer"), In: []Operation{StoreFull}, Outcome: LateLocks, Maybe: true, For: 15 * time.Second, Because: loginRetry,
 		},
 		Exception{
 			On: advisory, In: []Operation{NewPassword}, Outcome: Refused,
