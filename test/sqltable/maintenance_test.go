@@ -249,6 +249,20 @@ func TestConfirm_NoNewConnections(t *testing.T) {
 	wg.Wait()
 }
 
+func TestConfirm_ServerClosedARecentConnection(t *testing.T) {
+	t.Parallel()
+	d := startMySQL(t, testserver.MariaDBOptions{})
+	d.exec(t, "CREATE USER app", "GRANT ALL ON test.* TO app")
+	h := hold(t, open(t, strings.Replace(d.url, "root@", "app@", 1)), "job", time.Hour)
+	for range 5 {
+		must(t, h.Confirm(bounded(t)))
+		d.exec(t, "KILL USER app")
+		expect.Within(t, time.Minute, "the end of the connections", func() bool {
+			return d.count(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'") == 0
+		})
+	}
+}
+
 func TestNew_LibPQBehindTransactionPooler(t *testing.T) {
 	t.Parallel()
 	d := startPostgres(t)

@@ -44,7 +44,7 @@ type Conn interface {
 	// Exec returns the number of rows that the statement changed.
 	Exec(ctx context.Context, statement string, args ...any) (int64, error)
 	Ping(ctx context.Context) error
-	// Broken reports whether the client has given the connection up.
+	// Broken reports whether the connection is known to be closed. It sends nothing.
 	Broken() bool
 	// Socket returns the connection of package dialer, or nil.
 	Socket() net.Conn
@@ -94,6 +94,9 @@ func (c SQLConn) Broken() bool {
 	return c.Conn.Raw(func(conn any) error {
 		if v, ok := conn.(sqldriver.Validator); ok && !v.IsValid() {
 			return sqldriver.ErrBadConn
+		}
+		if r, ok := conn.(sqldriver.SessionResetter); ok && c.DB != nil {
+			return r.ResetSession(context.Background()) // MySQL's driver checks whether the peer has closed the socket
 		}
 		return nil
 	}) != nil

@@ -229,7 +229,7 @@ func (p *pool) isReady(ctx context.Context, m *member) bool {
 		return false
 	}
 	if time.Since(m.used) <= pingAfter {
-		return true
+		return p.isAlive(ctx, m)
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
@@ -238,7 +238,7 @@ func (p *pool) isReady(ctx context.Context, m *member) bool {
 
 // isAlive reports whether a connection works. If not, it drops it.
 func (p *pool) isAlive(ctx context.Context, m *member) bool {
-	if time.Since(m.used) > pingAfter && m.Ping(ctx) != nil {
+	if m.Broken() || time.Since(m.used) > pingAfter && m.Ping(ctx) != nil {
 		p.drop(m)
 		return false
 	}

@@ -2,6 +2,7 @@ package leasetable
 
 import (
 	"context"
+	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"strconv"
@@ -38,6 +39,9 @@ func withConn[T any](ctx context.Context, t *table, f func(Conn) (T, error)) (T,
 				}
 			case classOther:
 				t.pool.putFailed(m)
+				if tries == 1 && t.pool.shared == nil && errors.Is(err, sqldriver.ErrBadConn) {
+					continue // nothing was sent. Not every driver of an application keeps that promise
+				}
 			default:
 				m.used = time.Now()
 				t.pool.put(m)
