@@ -219,6 +219,9 @@ func (p *pool) newMember(ctx context.Context) (*member, error) {
 		}
 	}
 	p.open.Add(1)
+	if p.shared == nil {
+		conn = graceConn{conn, p}
+	}
 	return &member{Conn: conn, opened: time.Now(), used: time.Now()}, nil
 }
 

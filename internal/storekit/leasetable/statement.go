@@ -28,6 +28,10 @@ func withConn[T any](ctx context.Context, t *table, f func(Conn) (T, error)) (T,
 			if err != nil {
 				return result, err
 			}
+			if ctx.Err() != nil { // a driver may close the connection for that
+				t.pool.put(m)
+				return result, ctx.Err()
+			}
 			result, err = f(m.Conn)
 			switch t.dialect.classOf(err) {
 			case classReadOnly:
