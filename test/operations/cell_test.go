@@ -169,6 +169,7 @@ func (c *Cell) checkRecovery() {
 			return
 		}
 		c.Must(c.takeNewLocks(time.Until(over.Add(late.For + recoveryTimeout))))
+		time.Sleep(time.Until(over.Add(late.For))) // open connections may work before new ones do
 		c.Must(c.runOnce())
 	}
 	if !c.action.Unwatched {
