@@ -19,7 +19,7 @@ import (
 //
 //  1. Write a type with the three methods of Store. If the store can tell a
 //     waiter that its turn has come, make it a [Waiter] too; if it can tell who has a
-//     lock, an [Inspector].
+//     lock, an [Inspector]. [Recorder], [Detacher] and [Watcher] are optional too.
 //  2. Write an [Opener] for its URLs, and call [Register] in an init function.
 //  3. Prove it with one line in a test:
 //     conformance.Run(t, conformance.Subject{Start: …})

@@ -23,6 +23,10 @@ type Guarantees struct {
 	// disagree on n, the largest counts instead of the smallest, and readers use no slot. If
 	// Shared is false too, an exclusive lock on the same name occupies only slot 0.
 	NumberedSlots bool
+
+	Records bool // it keeps the last success of a job, for package once; see [Recorder]
+	Detach  bool // a lock can outlive its process, with a ticket; see [Detacher]
+	Watch   bool // the server reports changes of a lock, so leader.Watch need not poll; see [Watcher]
 }
 
 // Ends says what ends the lock of a holder that died or was cut off.

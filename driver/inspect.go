@@ -42,4 +42,8 @@ type Entry struct {
 	Since  time.Time     // when it first asked for the lock, by its host's clock; zero if not known. A holder may have got the lock later
 	Left   time.Duration // of a holder: when the lock ends unless it is renewed; 0 if not known, or if no clock ends it
 	Lost   bool          // the lock was taken away. Its holder learns that with the next renewal; others are kept out until then
+
+	// Detachable says that the lock was taken for a ticket, so it may last although the
+	// process in Owner has ended. Package lock sets it.
+	Detachable bool
 }
