@@ -14,8 +14,9 @@ import (
 
 // The keys of a lock, as docs/format.md has them:
 //
-//	prefix/name~id    a claim in the name's queue; the first one has the lock
-//	prefix/~lease     the lease's epoch key: once it has changed, older requests must create nothing
+//	prefix/name~id          a claim in the name's queue; the first one has the lock
+//	prefix/~lease           the lease's epoch key: once it has changed, older requests must create nothing
+//	prefix/~success/name    the record of a job's last success
 //
 // Names are percent-encoded. Neither they nor prefixes contain a tilde, so two names, or
 // two prefixes, never share a key.
@@ -28,6 +29,10 @@ func (st *store) queueOf(name string) string {
 func queueEnd(queue string) string { return queue[:len(queue)-1] + "\x7f" }
 
 func (st *store) epochKey(l clientv3.LeaseID) string { return st.prefix + "~" + hex(l) }
+
+func (st *store) successKey(name string) string {
+	return st.prefix + "~success/" + keyescape.Encode(name, keyescape.Marks)
+}
 
 func hex(l clientv3.LeaseID) string { return strconv.FormatInt(int64(l), 16) }
 

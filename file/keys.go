@@ -19,6 +19,11 @@ func (s *store) path(name string) string {
 	return filepath.Join(s.dir, hex.EncodeToString(sum[:])+".lock")
 }
 
+// successPath returns the file of a job's record. No release lists or sweeps such a file.
+func (s *store) successPath(name string) string {
+	return strings.TrimSuffix(s.path(name), ".lock") + ".success"
+}
+
 const folderEnd = ".readers"
 
 func (s *store) folder(name string) string {

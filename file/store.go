@@ -37,6 +37,7 @@ func (s *store) Traits() driver.Traits {
 		Slots:         true,
 		NumberedSlots: true,
 		Extend:        true, // the TTL is not stored
+		Records:       true,
 		Survives:      driver.FaultClock,
 	}}
 }

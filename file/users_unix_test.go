@@ -79,6 +79,9 @@ func use(dir string, umask int) error {
 		fmt.Println(err)
 		return nil
 	}
+	if value := os.Getenv(childRecord); value != "" {
+		return useRecord(b, value)
+	}
 	g := expect.NewClaim(b, "a")
 	if os.Getenv(childShares) != "" {
 		g.Others = driver.Any

@@ -16,6 +16,7 @@ import (
 //	prefix/name~/id-session~seq   an acquisition, waiting or holding; ephemeral; its data are "<ttl in ms> <owner>"
 //	prefix/name~/id-session+n~seq the same, if n others may hold the lock beside it
 //	prefix/name~/id~seq           an exclusive acquisition in format 1, which is only read
+//	prefix/~success/name~         the record of a job's last success; persistent, like its parent
 //
 // Names are percent-encoded. Neither they nor prefixes contain a tilde, so two names, or
 // two prefixes, never share a node. A node's name includes its session, so that a late
@@ -23,6 +24,15 @@ import (
 
 func (st *store) queue(name string) string {
 	return st.o.Prefix + "/" + keyescape.Encode(name, keyescape.Marks) + "~"
+}
+
+// records returns the parent of all records. Its name does not end in a tilde, so no release
+// takes it for a queue.
+func (st *store) records() string { return st.o.Prefix + "/~success" }
+
+// recordPath ends in a tilde because a node cannot be named "." or "..".
+func (st *store) recordPath(name string) string {
+	return st.records() + "/" + keyescape.Encode(name, keyescape.Marks) + "~"
 }
 
 // nodeName returns a node's name without its sequence number.
