@@ -10,7 +10,6 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/base/ulid"
 	"github.com/interlock-go/lock/internal/engine/batcher"
 	"github.com/interlock-go/lock/internal/engine/waitqueue"
 )
@@ -166,11 +165,20 @@ type bid struct {
 	waited bool // the store has answered that another has the lock
 }
 
-// newBid returns a bid with a new ID, or nil if the Locker is closing.
-func (l *locker) newBid(ctx context.Context, name string, s *settings, queue bool) *bid {
-	h := &Handle{l: l, ctx: ctx, settings: s, name: name, id: ulid.New(), ttl: s.ttl, trust: driver.Never, limit: driver.Never, renewAt: driver.Never}
+// newHandle returns a Handle that is not held yet, or nil if the Locker is closing.
+func (l *locker) newHandle(ctx context.Context, name, id string, s *settings) *Handle {
+	h := &Handle{l: l, ctx: ctx, settings: s, name: name, id: id, ttl: s.ttl, trust: driver.Never, limit: driver.Never, renewAt: driver.Never}
 	h.entry.Owner, h.entry.Grain = h, s.ttl/10
 	if !l.scheduler.Set(&h.entry, driver.Never, driver.Now()) {
+		return nil
+	}
+	return h
+}
+
+// newBid returns a bid with a new ID, or nil if the Locker is closing.
+func (l *locker) newBid(ctx context.Context, name string, s *settings, queue bool) *bid {
+	h := l.newHandle(ctx, name, newClaimID(s.detachable), s)
+	if h == nil {
 		return nil
 	}
 	b := &bid{h: h}
@@ -280,6 +288,14 @@ func (l *locker) grant(ctx context.Context, b *bid) error {
 		return fmt.Errorf("%w: token %d plus TokenBase %d overflows int64", ErrInvalid, c.Token, l.setup.tokenBase)
 	case c.Token < 0 || c.Fenced && h.token == 0:
 		return fmt.Errorf("%w: %s granted the lock without a token", ErrNoToken, l.traits.Backend)
+	}
+	if h.detachable {
+		if err := h.takeResumeLock(ctx, false); errors.Is(err, ErrHeld) { // Break is freeing the lock
+			return errRanOut
+		} else if err != nil {
+			return err
+		}
+		return h.renewFirst(ctx, h.proven(c), driver.Now())
 	}
 	p, now := h.proven(c), driver.Now()
 	old := now.Sub(p.from) > h.ttl/8 // the store may answer with an older proof

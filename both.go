@@ -41,6 +41,7 @@ func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
 		Slots:   first.Slots && second.Slots,
 
 		NumberedSlots: first.Slots && second.Slots && (first.NumberedSlots || second.NumberedSlots),
+		Records:       first.Records || second.Records,
 		Survives:      first.Survives & second.Survives,
 	}
 	if b.promise.MinTTL > b.promise.MaxTTL {

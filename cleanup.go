@@ -32,6 +32,11 @@ type freeing struct {
 	err   error // once gone: the loss, if the lock was lost before
 }
 
+// newFreeing returns the cleanup of h. h.mu is held.
+func newFreeing(h *Handle, late bool) *freeing {
+	return &freeing{h: h, trust: h.trust, late: late, pause: backoff.Exponential{Min: 50 * time.Millisecond, Max: 2 * time.Second}}
+}
+
 // background is the ctx of work that nobody waits for. It has ended already.
 var background = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -109,6 +114,10 @@ func (f *freeing) another() *attempt {
 // send makes the attempt a. See start for ctx.
 func (f *freeing) send(ctx context.Context, a *attempt) {
 	h, l := f.h, f.h.l
+	if h.mustStay() {
+		f.leave(a)
+		return
+	}
 	a.Claim = h.claim(driver.Free, max(h.TTL(), h.settings.ttl)) // a late copy of a Take has the first TTL
 	a.Timeout = patience
 	if left := h.keepUntil().Left(driver.Now()); left > 0 {
@@ -125,6 +134,12 @@ func (f *freeing) send(ctx context.Context, a *attempt) {
 	}
 	a.OnDone = f.landed
 	l.batcher.Send(&a.Request)
+}
+
+// leave ends the attempt a and the cleanup without a request: the lock stays for its ticket.
+func (f *freeing) leave(a *attempt) {
+	a.Claim = driver.Claim{Sent: driver.Now(), Answer: driver.Answer{State: driver.Gone}}
+	f.landed(&a.Claim)
 }
 
 // byItself makes an attempt on the caller's goroutine, if the Batcher allows that.
@@ -188,7 +203,7 @@ func (f *freeing) landed(c *driver.Claim) {
 		h.observe(EventRelease, c.Sent, a.err)
 	}
 	if gone || l.isClosing() && f.alone() {
-		l.scheduler.Remove(&h.entry)
+		f.finish(gone)
 		return
 	}
 	if l.isClosing() && l.traits.Ends == EndsProcess {
@@ -197,6 +212,19 @@ func (f *freeing) landed(c *driver.Claim) {
 	}
 	now := driver.Now()
 	l.scheduler.Set(&h.entry, now.Add(again), now)
+}
+
+// finish ends the cleanup. The resume lock is freed if the claim is gone, and left to expire if
+// Close leaves the claim too.
+func (f *freeing) finish(gone bool) {
+	switch r := f.h.resumeLock.Load(); {
+	case r == nil:
+	case gone:
+		r.letGo(background)
+	default:
+		r.free(true).closeDown()
+	}
+	f.h.l.scheduler.Remove(&f.h.entry)
 }
 
 // alone reports whether a closing Locker may leave the lock to the store's clock: only a
@@ -234,7 +262,7 @@ func (f *freeing) closeDown() {
 	switch {
 	case busy:
 	case left:
-		f.h.l.scheduler.Remove(&f.h.entry)
+		f.finish(false)
 	default:
 		f.due()
 	}
@@ -387,7 +415,7 @@ func (l *locker) drain(empty <-chan struct{}, deadline time.Time) int {
 func (h *Handle) closeDown() {
 	h.stop(ErrClosed) // first, so that no function of Do begins now
 	h.mu.Lock()
-	f, over, busy := h.freeing, h.wasHeld() && h.ended != nil, h.running > 0
+	f, over, busy := h.freeing, h.wasHeld() && h.ended != nil, h.running > 0 || h.resumeLockOf != nil
 	h.mu.Unlock()
 	switch {
 	case f != nil:

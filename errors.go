@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -164,7 +165,7 @@ func (e *LostError) Error() string {
 	}
 	s := fmt.Sprintf("lock %q lost: %s", e.Name, cause)
 	if e.Err != nil {
-		s += ": " + e.Err.Error()
+		s += ": " + strings.TrimPrefix(e.Err.Error(), cause+": ") // the store's error may name the cause too
 	}
 	return s
 }

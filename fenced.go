@@ -181,6 +181,11 @@ func (h *FencedHandle) Confirm(ctx context.Context) error { return h.plain().Con
 // Release frees the lock; see [Handle.Release].
 func (h *FencedHandle) Release(ctx context.Context) error { return h.plain().Release(ctx) }
 
+// Detach leaves the lock to a ticket; see [Handle.Detach].
+func (h *FencedHandle) Detach(ctx context.Context, d time.Duration) (ticket string, err error) {
+	return h.plain().Detach(ctx, d)
+}
+
 // Slot returns 0: a lock with a token has no other slots.
 func (h *FencedHandle) Slot() int { return 0 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/base/clock"
 	"github.com/interlock-go/lock/internal/engine/scheduler"
 )
@@ -28,6 +27,8 @@ type Handle struct {
 	entry     scheduler.Entry[*Handle]
 	slot      int32       // see driver.Answer
 	unused    atomic.Bool // nobody worked under it, or Break took it away: MinHold does not count
+
+	resumeLock atomic.Pointer[Handle] // of a detachable lock: see resume.go
 
 	mu      sync.Mutex
 	running int32 // how many functions of Do run under it
@@ -186,13 +187,20 @@ func (h *Handle) Deadline() time.Time {
 	if h == nil || h.l == nil {
 		return time.Time{}
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	d := h.trust.Earlier(h.limit)
+	d := h.deadline()
+	if r := h.resumeLock.Load(); r != nil {
+		d = d.Earlier(r.deadline())
+	}
 	if d == driver.Never {
 		return time.Time{}
 	}
 	return d.Wall()
+}
+
+func (h *Handle) deadline() driver.Instant {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.trust.Earlier(h.limit)
 }
 
 // Err returns nil while the lock is held, and else ErrReleased, ErrClosed or a
@@ -214,6 +222,10 @@ func (h *Handle) errAt(now driver.Instant) error {
 		return h.lose(CauseExpired, nil)
 	case ours && over:
 		return h.lose(CauseMaxHold, nil)
+	case ours:
+		if lost := h.resumeLockLoss(now); lost != nil {
+			return h.lose(lost.Cause, nil)
+		}
 	}
 	return ended
 }
@@ -317,7 +329,11 @@ func (h *Handle) lose(cause LossCause, why error) error {
 	if errors.Is(why, driver.ErrRevoked) || cause == CauseTaken && !h.l.clocked { // without a clock nothing could keep others out
 		h.unused.Store(true)
 	}
-	h.l.tell(slog.LevelWarn, "lock lost", "name", h.name, "owner", h.owner, "cause", lost.Cause.String(), "err", why)
+	if h.resumeLockOf != nil {
+		h.resumeLockOf.Err() // that lock is lost too, and reports it
+	} else {
+		h.l.tell(slog.LevelWarn, "lock lost", "name", h.name, "owner", h.owner, "cause", lost.Cause.String(), "err", why)
+	}
 	h.observe(EventLost, h.began, lost)
 	if first {
 		h.observe(EventHold, h.began, lost)
@@ -363,7 +379,7 @@ func (h *Handle) free(late bool) *freeing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.freeing == nil {
-		h.freeing = &freeing{h: h, trust: h.trust, late: late, pause: backoff.Exponential{Min: 50 * time.Millisecond, Max: 2 * time.Second}}
+		h.freeing = newFreeing(h, late)
 	}
 	return h.freeing
 }
@@ -371,6 +387,12 @@ func (h *Handle) free(late bool) *freeing {
 // observe queues an event for the Observer.
 func (h *Handle) observe(kind EventKind, began driver.Instant, err error) {
 	if h.l.setup.observe == nil {
+		return
+	}
+	if h.resumeLockOf != nil { // users do not see it, but its renewal moves their Deadline
+		if kind == EventRenew {
+			h.resumeLockOf.observe(kind, began, err)
+		}
 		return
 	}
 	ev := Event{Kind: kind, Name: h.name, Owner: h.owner, Token: h.token, Err: err}
@@ -397,10 +419,10 @@ func (h *Handle) Release(ctx context.Context) error {
 	}
 	h.Err() // a lock that ran out is lost, not released
 	a, ours := h.letGo(ctx)
-	err := a.wait(ctx, h.l.life)
+	err := h.awaitRelease(ctx, a)
 	if err != nil && !ours && ctx.Err() == nil { // it was sent before this call, so its failure is no answer
 		if next, _ := h.letGo(ctx); next != a {
-			err = next.wait(ctx, h.l.life)
+			err = h.awaitRelease(ctx, next)
 		}
 	}
 	h.mu.Lock()
@@ -409,6 +431,15 @@ func (h *Handle) Release(ctx context.Context) error {
 	}
 	h.mu.Unlock()
 	return h.l.wrap("release", h.name, err)
+}
+
+// awaitRelease waits for the attempt a, and then for the release of the resume lock.
+func (h *Handle) awaitRelease(ctx context.Context, a *attempt) error {
+	err := a.wait(ctx, h.l.life)
+	if r := h.resumeLock.Load(); r != nil && (err == nil || errors.Is(err, ErrLost)) {
+		_ = r.Release(ctx) // it goes on in the background, and ends after its TTL
+	}
+	return err
 }
 
 // stop ends the Context, unless the lock has ended.

@@ -64,7 +64,7 @@ func List(ctx context.Context, l Locker, prefix string) iter.Seq2[Entry, error] 
 				yield(Entry{}, o.wrap("list", prefix, plain(err)))
 				return
 			}
-			if o.complete(&e); !yield(e, nil) {
+			if o.complete(&e); !isResumeLock(e.Name) && !yield(e, nil) {
 				return
 			}
 		}
@@ -79,6 +79,9 @@ func List(ctx context.Context, l Locker, prefix string) iter.Seq2[Entry, error] 
 // releases it, or after Entry.Left at the latest. So there is no need to break the lock
 // of a dead holder: it ends by itself just as soon. A released lock that only MinHold
 // keeps is freed. Some stores end the holder's session instead: see their pages.
+//
+// A detached lock is freed at once, and its ticket becomes stale. But if a process has resumed
+// it, that is the holder. If that process is dead, call Break again after its TTL.
 func Break(ctx context.Context, l Locker, e Entry) error {
 	o, s, err := inspector(ctx, l)
 	if err != nil {
@@ -88,6 +91,9 @@ func Break(ctx context.Context, l Locker, e Entry) error {
 		err = fmt.Errorf("%w: Entry is not a holder", ErrInvalid)
 	} else if err = checkName(e.Name); err == nil {
 		err = o.aside(ctx, func(ctx context.Context) error { return s.Revoke(ctx, e) })
+	}
+	if o.detacher != nil && isDetachable(e.ID) && (err == nil || e.Lost && errors.Is(err, driver.ErrTaken)) {
+		err = o.freeRevoked(ctx, e)
 	}
 	if errors.Is(err, driver.ErrTaken) {
 		err = fmt.Errorf("%w: no longer held by that holder", ErrReleased)
@@ -100,39 +106,38 @@ func inspector(ctx context.Context, l Locker) (*locker, driver.Inspector, error)
 	if ctx == nil {
 		return nil, nil, fmt.Errorf("%w: nil Context", ErrInvalid)
 	}
-	for !isNil(l) {
-		if o, ok := l.(*locker); ok {
-			s, ok := o.store.(driver.Inspector)
-			switch {
-			case o.isClosing():
-				return nil, nil, ErrClosed
-			case !ok:
-				return nil, nil, fmt.Errorf("%w: %s does not support inspection", ErrUnsupported, o.traits.Backend)
-			}
-			return o, s, nil
-		}
-		u, ok := l.(interface{ Unwrap() Locker })
-		if !ok {
-			return nil, nil, fmt.Errorf("%w: %T has no Unwrap method", ErrUnsupported, l)
-		}
-		l = u.Unwrap()
+	o, err := innermost(l)
+	if err != nil {
+		return nil, nil, err
 	}
-	return nil, nil, fmt.Errorf("%w: nil Locker", ErrInvalid)
+	s, ok := o.store.(driver.Inspector)
+	switch {
+	case o.isClosing():
+		return nil, nil, ErrClosed
+	case !ok:
+		return nil, nil, fmt.Errorf("%w: %s does not support inspection", ErrUnsupported, o.traits.Backend)
+	}
+	return o, s, nil
 }
 
 // aside calls ask apart from all other calls to the store. It returns when ctx ends, even
 // if ask does not.
 func (l *locker) aside(ctx context.Context, ask func(context.Context) error) error {
+	return l.asideUntil(ctx, l.open, ask)
+}
+
+// asideUntil is aside for a call that ends with limit, which is l.open or l.life.
+func (l *locker) asideUntil(ctx, limit context.Context, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*patience)
 	defer cancel()
-	defer context.AfterFunc(l.open, cancel)()
+	defer context.AfterFunc(limit, cancel)()
 	err := await.Err(ctx, func() error { return ask(ctx) })
 	switch {
 	case err == nil || errors.Is(err, driver.ErrTaken):
 		return err
 	case ctx.Err() == nil || !isCtxError(err):
 		return plain(err)
-	case l.isClosing():
+	case limit.Err() != nil:
 		return ErrClosed
 	}
 	return fmt.Errorf("%w: %w", ctxError(ctx), errNoAnswer)
@@ -141,6 +146,7 @@ func (l *locker) aside(ctx context.Context, ask func(context.Context) error) err
 // complete gives e the token that its holder has, and the time in the claim's ID, unless the
 // store knows better.
 func (l *locker) complete(e *Entry) {
+	e.Detachable = e.Detachable || isDetachable(e.ID)
 	if e.Token > 0 {
 		e.Token += int64(l.setup.tokenBase)
 	}

@@ -33,6 +33,8 @@
 // Readers may share a lock, n holders may have it together, and several locks can be
 // taken at once: see [Shared], [Slots] and [All].
 //
+// A lock can outlive its process, as for the steps of a pipeline: see [Handle.Detach].
+//
 // Where a second holder would corrupt data, use [Fenced]. It refuses a store that
 // cannot give fencing tokens, and each of its locks has one for the storage to check:
 //
@@ -70,6 +72,7 @@
 //   - sqltable: locks in a table of your sql.DB, behind any pooler.
 //   - fence: storage that refuses a stale token.
 //   - config: opens the Lockers of a service's configuration, each with its purpose.
+//   - once: runs a scheduled job once per period.
 //   - leader: keeps a job running on one of several processes.
 //   - migrate: moves a live service from one store to another.
 //   - cmd/interlock: the command; interlock run holds a lock while another
@@ -201,6 +204,11 @@ type locker struct {
 	clocked bool // the store ends a lock if it is not renewed in time
 	setup   setup
 
+	// Each is nil unless the Guarantees promise it.
+	recorder driver.Recorder
+	detacher driver.Detacher
+	watcher  driver.Watcher
+
 	queues    waitqueue.Queues
 	tries     waitqueue.Tries
 	batcher   *batcher.Batcher              // for Take and Free
@@ -225,6 +233,7 @@ func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 	l := &locker{store: s, traits: s.Traits()}
 	l.waiter, _ = s.(driver.Waiter)
 	l.clocked = l.traits.Ends == EndsClock
+	l.findOptional()
 	l.setup.ttl = min(max(DefaultTTL, l.traits.MinTTL), l.traits.MaxTTL)
 	l.setup.owner = hostOwner()
 	l.setup.log = slog.New(slog.DiscardHandler)

@@ -76,6 +76,7 @@ func parseOpen(url string, opts []SetupOption) (*driver.URL, driver.Opener, []Se
 	if err != nil {
 		return nil, nil, nil, err
 	}
+	own = append(own, setupOption(func(s *setup) error { s.address = addressOf(u); return nil }))
 	opts = slices.Concat(own, opts)
 	return u, open, opts, new(setup).apply(opts)
 }

@@ -39,6 +39,11 @@ type settings struct {
 	noRenew, fenced  bool
 	owner            string
 	others           int // see driver.Claim
+
+	// See resume.go.
+	detachable   bool
+	ticket       string  // of a resumed lock
+	resumeLockOf *Handle // of a resume lock
 }
 
 // setup is a Locker's.
@@ -47,6 +52,7 @@ type setup struct {
 	log       *slog.Logger
 	observe   Observer
 	tokenBase Token
+	address   uint32 // see addressOf
 }
 
 func (s *setup) apply(opts []SetupOption) error {
@@ -102,7 +108,11 @@ func (s *settings) stepError(t *driver.Traits) error {
 // checkKind refuses a kind of lock that the store does not have.
 func (s *settings) checkKind(g Guarantees) error {
 	switch {
+	case s.detachable && !g.Detach:
+		return errNoDetach(g)
 	case s.others == 0:
+	case s.detachable:
+		return fmt.Errorf("%w: only an exclusive lock can be detached", ErrUnsupported)
 	case s.others == driver.Any && !g.Shared:
 		return fmt.Errorf("%w: %s does not support shared locks", ErrUnsupported, g.Backend)
 	case s.others < driver.Any && !g.Slots:

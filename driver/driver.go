@@ -108,7 +108,7 @@ const (
 type Claim struct {
 	Op     Op
 	Name   string        // 1 to 512 bytes, any
-	ID     string        // a ULID of 26 letters and digits: the time when it was made and 80 random bits. It proves ownership and identifies a repeated request. No other claim ever has it
+	ID     string        // a ULID of 26 letters and digits: the time when it was made and 50 to 80 random bits. It proves ownership and identifies a repeated request. No other claim ever has it
 	Owner  string        // a label for people, at most 256 bytes; proves nothing
 	TTL    time.Duration // the time to live from each Take and Renew on, with the user's Grace; whole milliseconds
 	Fenced bool          // a fencing token is wanted

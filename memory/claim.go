@@ -56,6 +56,7 @@ func (s *Store) queue(name string) []*claimState {
 
 // set stores a queue that has changed, and grants the lock to new holders.
 func (s *Store) set(name string, queue []*claimState) {
+	s.notify(name)
 	if len(queue) == 0 {
 		delete(s.queues, name)
 		return

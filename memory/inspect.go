@@ -64,10 +64,12 @@ func (s *Store) Revoke(_ context.Context, e driver.Entry) error {
 		return driver.ErrTaken
 	}
 	holder.revoked = true
+	s.notify(e.Name)
 	if holder.released { // no work runs under it
 		s.release(&driver.Claim{Name: e.Name, ID: e.ID})
 	}
+	lost := holder.lost
 	s.mu.Unlock()
-	holder.lost(driver.ErrRevoked) // it need not wait for its next renewal
+	lost(driver.ErrRevoked) // it need not wait for its next renewal
 	return nil
 }

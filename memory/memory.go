@@ -15,8 +15,8 @@
 //
 // # What breaks it
 //
-// Other processes do not see these locks. When the process ends, the locks and the counter
-// are gone, so its tokens are only FencingVolatile.
+// Other processes do not see these locks. When the process ends, the locks, the records of
+// package once and the counter are gone, so its tokens are only FencingVolatile.
 //
 // # URL and options
 //

@@ -31,7 +31,10 @@ func (s *Store) release(c *driver.Claim) {
 func (s *Store) Break(name string) bool {
 	s.mu.Lock()
 	queue := s.queue(name)
-	had := slices.Clone(queue[:holders(queue)])
+	var had []claimState
+	for _, holder := range queue[:holders(queue)] {
+		had = append(had, *holder)
+	}
 	s.mu.Unlock()
 	for _, holder := range had {
 		holder.lost(driver.ErrTaken) // before anybody else has it

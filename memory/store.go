@@ -14,6 +14,10 @@ type Store struct {
 	mu     sync.Mutex
 	queues map[string][]*claimState
 	last   int64 // the latest token
+
+	key     storeKey // zero unless a URL names the store
+	records map[string]int64
+	watches map[*watch]struct{}
 }
 
 // Traits are those of a clock and a counter in one process.
@@ -22,6 +26,7 @@ func (s *Store) Traits() driver.Traits {
 		Backend: "memory", Fencing: driver.FencingVolatile, Ends: driver.EndsClock,
 		MinTTL: 100 * time.Millisecond, MaxTTL: 30 * 24 * time.Hour,
 		FIFO: true, Shared: true, Slots: true, Extend: true, Survives: driver.FaultClock,
+		Records: true, Detach: true, Watch: true,
 	}, Slack: 2 * time.Millisecond, Prompt: true}
 }
 

@@ -37,7 +37,7 @@ func lookup(key storeKey) *Store {
 	defer stores.mu.Unlock()
 	s := stores.byName[key]
 	if s == nil {
-		s = NewStore()
+		s = &Store{key: key}
 		if stores.byName == nil {
 			stores.byName = make(map[storeKey]*Store)
 		}

@@ -28,6 +28,9 @@ import "github.com/interlock-go/lock"
 // numbers come from the first argument: while instances use both orders, the limit of a
 // semaphore holds, but two holders may have the same number.
 //
+// Package once keeps its records on both stores, or on the one that can, and the later record
+// counts. Let every job succeed once before you drop the old store. A lock cannot be detached.
+//
 // Handles always have a deadline. But if one of the stores does not free a dead holder's
 // lock after a time (see Guarantees.Ends), the name stays locked there.
 //

@@ -1,0 +1,48 @@
+package lock
+
+import (
+	"context"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// ReadRecord returns the greater record of the two stores: some instances may use only one.
+func (b *both) ReadRecord(ctx context.Context, name string) (int64, error) {
+	var records [2]int64
+	err := b.eachRecorder(ctx, name, func(ctx context.Context, i int, r driver.Recorder) (err error) {
+		records[i], err = r.ReadRecord(ctx, name)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return max(records[0], records[1]), nil
+}
+
+// RaiseRecord raises the record on both stores.
+func (b *both) RaiseRecord(ctx context.Context, name string, millis int64) error {
+	return b.eachRecorder(ctx, name, func(ctx context.Context, _ int, r driver.Recorder) error { return r.RaiseRecord(ctx, name, millis) })
+}
+
+// RemoveRecord removes the record from both stores.
+func (b *both) RemoveRecord(ctx context.Context, name string) error {
+	return b.eachRecorder(ctx, name, func(ctx context.Context, _ int, r driver.Recorder) error { return r.RemoveRecord(ctx, name) })
+}
+
+// eachRecorder calls use for each side that keeps records, also after one has failed, and
+// returns the first error.
+func (b *both) eachRecorder(ctx context.Context, name string, use func(context.Context, int, driver.Recorder) error) (first error) {
+	for i, s := range b.sides {
+		if !s.promise.Records {
+			continue
+		}
+		l, err := innermost(s.Locker)
+		if err == nil {
+			err = b.named(i, l.UseRecord(ctx, "record", name, func(ctx context.Context, r driver.Recorder) error { return use(ctx, i, r) }))
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return first
+}

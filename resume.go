@@ -1,0 +1,169 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// A detachable lock is two locks at the store. The one with the user's name keeps others out,
+// and has the same claim in every process. The resume lock is an ordinary lock whose name has
+// the ID of that claim. Two rules make a ticket safe:
+//
+//   - A Handle of a detachable lock is trusted only while its resume lock is. So one process
+//     works under a ticket at a time, and a dead one blocks the ticket for one TTL.
+//   - A resumed claim gets a Free only under the resume lock, or after it was revoked: by
+//     then it might otherwise belong to another process.
+
+// resumeLockPrefix begins the name of a resume lock.
+const resumeLockPrefix = "interlock-resume:"
+
+// Resume returns a Handle of the lock for which [Handle.Detach] returned the ticket, in this
+// process or another. It has the same fencing token, and is renewed like any other, but the
+// lock's expiry is never brought forward. Only Release frees the lock: after Close, a loss or
+// the end of the process it stays until it expires, and the ticket can be used again.
+//
+// One Handle of a ticket is held at a time. While there is another, Resume returns ErrHeld, or
+// waits if [MaxWait] is set. A process that dies blocks the ticket for its TTL. Since the token
+// does not change, fencing cannot tell two users of one ticket apart.
+//
+// Resume returns ErrLost if the lock was released or broken, or has expired; a later holder is
+// not affected. It returns ErrInvalid for a ticket that is damaged, or is for another kind of
+// store or another prefix. l may be a wrapper with a method Unwrap() Locker.
+func Resume(ctx context.Context, l Locker, ticket string, opts ...Option) (*Handle, error) {
+	ticket = trimTicket(ticket)
+	t, err := parseTicket(ticket)
+	if err != nil {
+		return nil, fmt.Errorf("resume: %w", err)
+	}
+	o, err := innermost(l)
+	if err != nil {
+		return nil, fmt.Errorf("resume %.64q: %w", t.name, err)
+	}
+	if err := t.checkStore(o.traits.Guarantees, o.detacher); err != nil {
+		return nil, o.wrap("resume", t.name, err)
+	}
+	return o.enter(ctx, "resume", t.name, opts, func(ctx context.Context, _ string, s *settings) (*Handle, error) {
+		h, err := o.resume(ctx, t, ticket, *s)
+		if errors.Is(err, ErrLost) && t.address != 0 && o.setup.address != 0 && t.address != o.setup.address {
+			err = fmt.Errorf("%w; the ticket was made with another host or path in the URL: check that this is the same store", err)
+		}
+		return h, err
+	})
+}
+
+func (l *locker) resume(ctx context.Context, t *ticket, text string, s settings) (*Handle, error) {
+	s.detachable, s.ticket, s.others, s.minHold = true, text, 0, 0
+	h := l.newHandle(ctx, t.name, t.id, &s)
+	if h == nil {
+		return nil, ErrClosed
+	}
+	h.token = t.token
+	err := h.takeResumeLock(ctx, s.maxWait > 0)
+	if err == nil {
+		err = h.find(ctx)
+	}
+	if err == nil {
+		return h, nil
+	}
+	// This frees the resume lock, and the lock itself only if it was revoked.
+	a, _ := h.free(false).start(background)
+	if !errors.Is(err, ErrUnavailable) {
+		if unconfirmed := h.awaitRelease(ctx, a); unconfirmed != nil && !errors.Is(unconfirmed, ErrLost) {
+			return nil, unconfirmed
+		}
+	}
+	return nil, err
+}
+
+// find has the store look up the claim of a resumed Handle, and makes that a held lock.
+func (h *Handle) find(ctx context.Context) error {
+	c, err := h.ask(ctx, h.l.detacher.Resume, h.ttl)
+	if c == nil {
+		return err
+	}
+	h.data = c.Data
+	if err != nil {
+		h.mu.Lock()
+		h.ended = err
+		h.mu.Unlock()
+		return err
+	}
+	return h.activate(h.proven(c), driver.Now())
+}
+
+// takeResumeLock takes the resume lock of h, which is not held yet. The claim must be confirmed
+// afterwards, since an earlier holder of the resume lock may have freed it.
+func (h *Handle) takeResumeLock(ctx context.Context, wait bool) error {
+	s := &settings{ttl: h.ttl, grace: h.grace, owner: h.owner, maxWait: h.maxWait, resumeLockOf: h}
+	var r *Handle
+	var err error
+	if wait {
+		r, err = h.l.await(ctx, resumeLockPrefix+h.id, s)
+	} else {
+		r, err = h.l.contend(ctx, resumeLockPrefix+h.id, s, nil, errNoAnswer)
+	}
+	if held, ok := errors.AsType[*HeldError](err); ok {
+		held.Name = h.name
+		return fmt.Errorf("the ticket is in use: %w", err)
+	}
+	h.resumeLock.Store(r)
+	return err
+}
+
+// resumeLockLoss returns why the resume lock of h was lost, or nil.
+func (h *Handle) resumeLockLoss(now driver.Instant) *LostError {
+	r := h.resumeLock.Load()
+	if r == nil {
+		return nil
+	}
+	lost, ok := errors.AsType[*LostError](r.errAt(now))
+	if !ok {
+		return nil
+	}
+	return &LostError{Name: h.name, Cause: lost.Cause} // without its Err: h itself was not revoked
+}
+
+// mustStay reports whether the claim is a resumed one that must not get a Free.
+func (h *Handle) mustStay() bool {
+	if h.ticket == "" {
+		return false
+	}
+	h.mu.Lock()
+	ended := h.ended
+	h.mu.Unlock()
+	switch {
+	case errors.Is(ended, driver.ErrRevoked):
+		return false
+	case ended != ErrReleased || h.unused.Load(): //nolint:errorlint // only Release ends a Handle with it bare
+		return true
+	}
+	lost := h.resumeLockLoss(driver.Now())
+	if lost != nil {
+		h.takenBefore(lost)
+	}
+	return lost != nil
+}
+
+// freeRevoked frees a detachable lock that Break has revoked, unless a process works under it.
+// Otherwise it would stay until its expiry, for a holder that does not exist.
+func (l *locker) freeRevoked(ctx context.Context, e Entry) error {
+	t := &ticket{id: e.ID[:idLen], name: e.Name}
+	h, err := l.resume(ctx, t, t.encode(), settings{ttl: l.setup.ttl, grace: l.setup.grace, owner: l.setup.owner})
+	switch {
+	case err == nil:
+		h.giveUp()
+		return fmt.Errorf("%w: the store has lost the revocation", ErrUnavailable)
+	case errors.Is(err, ErrLost), errors.Is(err, ErrHeld):
+		return nil
+	}
+	return fmt.Errorf("revoked, but not freed: %w", err)
+}
+
+func isResumeLock(name string) bool {
+	id, ok := strings.CutPrefix(name, resumeLockPrefix)
+	return ok && len(id) == idLen && isDetachable(id)
+}
