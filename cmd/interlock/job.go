@@ -29,6 +29,13 @@ type ending struct {
 	atOnce      bool  // what it has started ends only with interlock, and the lock is lost
 	asked       bool  // interlock got SIGINT or SIGTERM
 	interrupted bool  // by Ctrl-C on a terminal that only COMMAND was reading
+	signaled    bool  // interlock got a signal that may be a request to end, also SIGHUP or SIGQUIT
+}
+
+// succeeded reports whether COMMAND ran to its end and succeeded. One that was asked to
+// stop may exit with 0 before its work is done.
+func (e ending) succeeded() bool {
+	return e.code == 0 && e.err == nil && !e.told && !e.asked && !e.signaled
 }
 
 const maxKillGrace = 10 * time.Second

@@ -31,6 +31,7 @@ type supervisor struct {
 	sent     time.Time // the last deadline that was sent to the guard
 	lost     bool      // the lock was lost before COMMAND's end was known
 	asked    bool      // somebody wants interlock to end
+	signaled bool      // or may want that
 
 	inherited []descendant // started by the program that exec'ed interlock: no part of the job
 }
@@ -73,6 +74,7 @@ func (j *job) run() ending {
 			w.killGroup()
 		case s := <-j.signals:
 			w.asked = w.asked || s == syscall.SIGINT || s == syscall.SIGTERM // SIGHUP may mean something else
+			w.signaled = w.signaled || ends(s)
 			w.pass(s.(syscall.Signal))
 		}
 	}
@@ -302,7 +304,10 @@ func interruptGroup() {
 // ended handles the usual end of COMMAND.
 func (w *supervisor) ended(n guardEvent) ending {
 	_ = w.guard.Wait()
-	e := ending{code: n.Code, told: n.Told || w.lost, timedOut: n.TimedOut, survivors: n.Survivors, asked: w.asked}
+	for len(w.signals) > 0 { // systemd signals COMMAND and interlock at the same time
+		w.asked = ends(<-w.signals) || w.asked
+	}
+	e := ending{code: n.Code, told: n.Told || w.lost, timedOut: n.TimedOut, survivors: n.Survivors, asked: w.asked, signaled: w.signaled}
 	if n.Err != "" {
 		e.err = errors.New(n.Err)
 	}
