@@ -37,12 +37,14 @@ Exit codes:
 
 func newDoctor(code *int) *cobra.Command {
 	var asJSON bool
+	var flagURLs []string
 	cmd := &cobra.Command{
 		Use:     "doctor [flags] [URL...]",
 		Short:   "Check a store's configuration",
 		Long:    doctorLong,
 		Example: "  interlock doctor\n  interlock doctor redis://10.0.0.5:6379 postgres://db/app",
-		RunE: func(cmd *cobra.Command, urls []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			urls := slices.Concat(flagURLs, args)
 			if len(urls) == 0 {
 				url, err := storeURL(cmd, "")
 				if err != nil {
@@ -60,6 +62,7 @@ func newDoctor(code *int) *cobra.Command {
 			return nil
 		},
 	}
+	cmd.Flags().StringArrayVar(&flagURLs, "url", nil, "store URL, like an argument; may be repeated (default $LOCK_URL)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON object per finding")
 	return cmd
 }

@@ -28,7 +28,7 @@ func newList(code *int) *cobra.Command {
 		Short:   "List held locks, oldest first",
 		Long:    listLong,
 		Example: "  interlock list\n  interlock list -n 10 cron:",
-		Args:    cobra.MaximumNArgs(1),
+		Args:    cobra.MatchAll(cobra.MaximumNArgs(1), notURL),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if most < 0 {
 				return misuse{cmd, fmt.Errorf("-n must not be negative, got %d", most)}

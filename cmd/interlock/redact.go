@@ -1,10 +1,15 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock/driver"
 )
 
 // A URL can be typed in place of any argument, and error messages repeat arguments.
@@ -96,3 +101,33 @@ func matchLen(text, secret string) int {
 
 // withoutPassword hides the password of a name or label that is a URL.
 func withoutPassword(s string) string { return passwordsIn(s).redact(s) }
+
+// notURL refuses a store's URL in place of a lock name or prefix. Beside --url it is taken
+// for a name, since a lock may be named after the database that it protects.
+func notURL(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 || cmd.Flags().Changed("url") {
+		return nil
+	}
+	scheme, _, found := strings.Cut(driver.TrimURL(args[0]), "://")
+	if _, _, err := driver.Find(scheme + "://"); !found || err != nil {
+		return nil //nolint:nilerr // no store has this scheme
+	}
+	return misuse{cmd, errors.New("the argument is a store's URL, not a lock name: pass the store in --url or LOCK_URL (beside --url, a name may be a URL)")}
+}
+
+// shownURL returns the URL of a store that has accepted it, without its secrets.
+func shownURL(url string) string {
+	u, err := driver.ParseURL(url)
+	if err != nil {
+		return mask
+	}
+	if !hasPassword(url) {
+		return url
+	}
+	for _, name := range u.Unread() {
+		if name != "options" { // Postgres passes on any setting in it
+			u.Str(name, "") // String shows what was read, unless it is named like a secret
+		}
+	}
+	return u.String()
+}

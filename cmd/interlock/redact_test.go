@@ -58,3 +58,16 @@ func TestOrdinaryNamesAreNotRedacted(t *testing.T) {
 		}
 	}
 }
+
+func TestShownURL_HidesOnlySecrets(t *testing.T) {
+	for url, want := range map[string]string{
+		"redis://h?fencing=off":                                 "redis://h?fencing=off",
+		"redis://app:XZQ@h/1?fencing=off&prefix=a:&ttl=5s":      "redis://app:xxxxx@h/1?fencing=off&prefix=a:&ttl=5s",
+		"redis://h?sentinel_password=XZQ&master=m&token_base=7": "redis://h?sentinel_password=xxxxx&master=m&token_base=7",
+		"postgres://h/db?password=XZQ&options=XZQ":              "postgres://h/db?password=xxxxx&xxxxx=xxxxx",
+	} {
+		if got := shownURL(url); got != want {
+			t.Errorf("%s is shown as %s, want %s", url, got, want)
+		}
+	}
+}

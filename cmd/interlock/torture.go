@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/torture"
 )
 
@@ -117,11 +116,7 @@ func newTorture(code *int) *cobra.Command {
 func again(o torture.Options, named bool) string {
 	line := "interlock torture"
 	if named {
-		url := o.URL
-		if u, err := driver.ParseURL(url); err == nil && hasPassword(url) {
-			url = u.String()
-		}
-		line += " --url '" + strings.ReplaceAll(url, "'", `'\''`) + "'"
+		line += " --url '" + strings.ReplaceAll(shownURL(o.URL), "'", `'\''`) + "'"
 	}
 	line += fmt.Sprintf(" --for %v --seed %d", o.For, o.Seed)
 	if o.TTL != 0 {
