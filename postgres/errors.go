@@ -91,8 +91,7 @@ func classifyOpenError(err error) error {
 	return err
 }
 
-// isUnusable reports whether a function, view or setting is revoked, missing or not implemented.
-func isUnusable(err error) bool { return isCode(err, "42501", "42883", "42P01", "42704", "0A000") }
+func isUnusable(err error) bool { return errclass.UnusableInPostgres(err) }
 
 // isServerError reports whether err is the server's answer.
 func isServerError(err error) bool {

@@ -41,6 +41,11 @@ func PermanentInPostgres(err error) bool {
 		code == "08P01" && strings.Contains(err.Error(), "authentication failed") // from PgBouncer
 }
 
+// UnusableInPostgres reports whether a function, view or setting is revoked, missing or not implemented.
+func UnusableInPostgres(err error) bool {
+	return slices.Contains([]string{"42501", "42883", "42P01", "42704", "0A000"}, SQLState(err))
+}
+
 // PermanentInMySQL is the argument of Classify for MySQL and MariaDB.
 func PermanentInMySQL(err error) bool {
 	return slices.Contains([]int{

@@ -50,7 +50,7 @@ func (t *table) checkPostgres(ctx context.Context) (err error) {
 	// a transaction pooler it may then run another client's statement. Without arguments it uses
 	// the simple protocol, whose portal is not listed.
 	if t.pool.shared != nil {
-		if t.literals, err = t.holds(ctx, "NOT EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '')"); isUnusable(err) {
+		if t.literals, err = t.holds(ctx, "NOT EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = '')"); errclass.UnusableInPostgres(err) {
 			t.literals = true
 		} else if err != nil {
 			return err
@@ -58,18 +58,13 @@ func (t *table) checkPostgres(ctx context.Context) (err error) {
 	}
 	overridden, err := t.holds(ctx, "CASE WHEN "+PostgresReadOnlyByCatalog+` THEN (SELECT source IN ('client', 'session')
 		FROM pg_catalog.pg_settings WHERE name = 'default_transaction_read_only') ELSE false END`)
-	if isUnusable(err) {
+	if errclass.UnusableInPostgres(err) {
 		return nil // the session's own setting must do
 	}
 	if !overridden {
 		t.readOnlyIf = "(" + t.readOnlyIf + " OR " + PostgresReadOnlyByCatalog + ")"
 	}
 	return err
-}
-
-// isUnusable reports whether a view of Postgres is revoked, missing or not implemented.
-func isUnusable(err error) bool {
-	return slices.Contains([]string{"42501", "42P01", "42883", "0A000"}, errclass.SQLState(err))
 }
 
 func (t *table) checkMySQL(ctx context.Context) (err error) {
