@@ -46,7 +46,8 @@ func (b *budget) level(now driver.Instant) time.Duration {
 }
 
 // Do implements [driver.Store]. While the budget is spent it turns new claims away. Holders
-// and waiters go on, or they would lose their locks and places.
+// and waiters go on, or they would lose their locks and places. So do Detach, Resume and the
+// records of jobs, which do not pass through here: a job that is not recorded runs again.
 func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 	if s.leases.budget.isSpent() {
 		var known []*driver.Claim

@@ -57,7 +57,7 @@ func newStore(ctx context.Context, c *conn, o Options) (driver.Store, error) {
 			},
 			Slack: 100 * time.Millisecond, TTLStep: time.Second, Calls: 16,
 		},
-		Prefix: o.Prefix, Resolution: time.Second, Parallel: 4,
+		Prefix: o.Prefix, Location: o.Namespace, Resolution: time.Second, Parallel: 4,
 	})}, nil
 }
 

@@ -7,28 +7,34 @@ import (
 	"strings"
 
 	coordination "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/watch"
 )
 
 // Watch implements [lease.Watcher].
-func (l *leases) Watch(ctx context.Context, key, version string) iter.Seq[string] {
-	return func(yield func(string) bool) {
+func (l *leases) Watch(ctx context.Context, key, version string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
 		_, resourceVersion, _ := strings.Cut(version, "/")
 		w, err := l.watch(ctx, key, resourceVersion)
 		if err != nil {
+			yield("", l.classifyError(err, "watch"))
 			return
 		}
 		defer w.Stop()
+		if version == "" && !yield("", nil) { // the server begins with an event for the Lease, if there is one
+			return
+		}
 		for event := range w.ResultChan() {
 			object, ok := event.Object.(*coordination.Lease)
 			if !ok {
+				yield("", l.classifyError(apierrors.FromObject(event.Object), "watch"))
 				return
 			}
 			data := object.Annotations[annotationRecord]
 			if event.Type == watch.Deleted {
 				data = ""
 			}
-			if !yield(data) {
+			if !yield(data, nil) {
 				return
 			}
 		}

@@ -150,6 +150,8 @@ type tableStore interface {
 	driver.Store
 	driver.Waiter
 	driver.Inspector
+	driver.Recorder
+	driver.Detacher
 }
 
 type storeWithDB struct {

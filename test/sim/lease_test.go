@@ -168,13 +168,16 @@ func (r remoteRecords) Write(ctx context.Context, changes []lease.Change) ([]lea
 
 type watchedRecords struct{ remoteRecords }
 
-func (r watchedRecords) Watch(ctx context.Context, key, version string) iter.Seq[string] {
-	return func(yield func(string) bool) {
+func (r watchedRecords) Watch(ctx context.Context, key, version string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		if version == "" && !yield("", nil) {
+			return
+		}
 		for ctx.Err() == nil && r.w.travel(ctx) {
 			r.mu.Lock()
 			s, changed := r.byKey[key], r.changed
 			r.mu.Unlock()
-			if s.Version != version && !yield(s.Data) {
+			if s.Version != version && !yield(s.Data, nil) {
 				return
 			}
 			version = s.Version

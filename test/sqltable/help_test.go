@@ -39,6 +39,8 @@ type fullStore interface {
 	driver.Store
 	driver.Waiter
 	driver.Inspector
+	driver.Recorder
+	driver.Detacher
 }
 
 // storeWithDB closes the sql.DB with the store.

@@ -2,7 +2,6 @@ package lease
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -46,7 +45,7 @@ func cachedView(c *driver.Claim, now driver.Instant) *view {
 	if c.Op == driver.Take || v == nil || len(v.Holders) != 1 || len(v.Waiters) != 0 || v.Holders[0].ID != c.ID {
 		return nil
 	}
-	if now.Sub(v.sent) > min(c.TTL, time.Duration(v.Holders[0].TTL)*time.Millisecond)/2 {
+	if now.Sub(v.sent) > min(c.TTL, v.Holders[0].left(v.now.UnixMilli()))/2 {
 		return nil // the storage's clock may have moved
 	}
 	return v

@@ -16,6 +16,7 @@ import (
 type update struct {
 	key    string
 	claims []*driver.Claim
+	decode func(data string) (Record, error)
 	apply  func(*update) // changes edit; called again after each conflict
 	group  *group        // may be nil
 
@@ -80,7 +81,7 @@ func (s *Store) read(ctx context.Context, updates []*update) {
 	took := driver.Now().Sub(sent)
 	for i, u := range updates {
 		snapshot := snapshots[i]
-		record, err := Decode(snapshot.Data)
+		record, err := u.decode(snapshot.Data)
 		if err != nil {
 			u.fail(err)
 			continue

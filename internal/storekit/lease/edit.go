@@ -86,8 +86,9 @@ func (e *edit) change(key string) Change {
 	for i := range e.Holders {
 		last = max(last, e.Holders[i].Until)
 	}
-	return Change{
-		Key: key, Version: e.base.version, Data: e.encode(), Holders: e.Holders,
-		KeepUntil: time.UnixMilli(last).Add(retention + retentionStep).Truncate(retentionStep),
+	keepUntil := time.UnixMilli(last).Add(retention + retentionStep).Truncate(retentionStep)
+	if e.Success != 0 {
+		keepUntil = time.UnixMilli(driver.MaxRecord) // the sweeps of every release obey it
 	}
+	return Change{Key: key, Version: e.base.version, Data: e.encode(), Holders: e.Holders, KeepUntil: keepUntil}
 }

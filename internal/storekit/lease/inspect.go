@@ -72,7 +72,7 @@ func (s *Store) Revoke(ctx context.Context, holder driver.Entry) error {
 
 // withRecord calls apply with a lock's record, and writes it if apply marks it as changed.
 func (s *Store) withRecord(ctx context.Context, name string, apply func(*edit)) error {
-	u := &update{key: Key(s.config.Prefix, name), apply: func(u *update) { apply(u.edit) }}
+	u := &update{key: Key(s.config.Prefix, name), decode: Decode, apply: func(u *update) { apply(u.edit) }}
 	s.commit(ctx, []*update{u})
 	return u.err
 }

@@ -28,6 +28,13 @@ func Key(prefix, name string) string {
 	return keyescape.Encode(cmp.Or(prefix, defaultPrefix), keyescape.Marks) + "/" + escape(name)
 }
 
+// SuccessKey returns the key of a job's record, at most 1,929 bytes. No encoded prefix has a
+// tilde, so it is the key of no lock, and the List of no release finds it. The lock's own
+// record would not do: release 48d3c97 drops the fields that it does not know.
+func SuccessKey(prefix, name string) string {
+	return strings.Replace(Key(prefix, name), "/", "~success/", 1)
+}
+
 func escape(s string) string { return keyescape.Encode(s, keyescape.Marks+"/") }
 
 func nameOf(key string) (string, bool) {

@@ -1,6 +1,6 @@
 // Package lease builds a lock store on any storage that can read a versioned record and
 // write it if it is unchanged. Expiry, fencing tokens, MinHold, late requests, readers,
-// slots, the queue of waiters, Inspect and Break are all here.
+// slots, the queue of waiters, Inspect, Break, detached locks and the records of jobs are all here.
 //
 // Each lock is one [Record] with its holders and waiters. Every operation reads it, edits
 // it and writes it back, and starts over after a conflict. Four rules make that safe:
@@ -79,7 +79,8 @@ type Lister interface {
 // Watcher is a [Backend] that reports changes. Without one, waiters poll.
 type Watcher interface {
 	// Watch yields the Data of each version after the given one, until ctx ends or it fails.
-	Watch(ctx context.Context, key, version string) iter.Seq[string]
+	// Without a version it yields "" once the watch is in place, and then the current Data.
+	Watch(ctx context.Context, key, version string) iter.Seq2[string, error]
 }
 
 // Sweeper is a [Backend] that removes unused records.
@@ -92,6 +93,7 @@ type Sweeper interface {
 type Config struct {
 	Traits     driver.Traits // New adds what all lease stores have in common
 	Prefix     string        // of the user; see [CheckPrefix]
+	Location   string        // of the records on the server, such as a table. Tickets depend on it: see [driver.Detacher]
 	Resolution time.Duration // of the storage's clock
 	Batch      int           // keys in one call; 0 stands for 1
 	RenewBatch int           // keys in one call for renewals, if that is more than Batch

@@ -22,13 +22,14 @@ const (
 	entrySize = 170 // at most, as JSON, without the owner
 )
 
-// Record is the state of one lock.
+// Record is the state of one lock, or under a [SuccessKey] that of one job.
 type Record struct {
 	Format  int     `json:"v"`
 	Seq     int64   `json:"seq"`             // counts writes, so that none leaves the record as it was
 	Token   int64   `json:"token,omitempty"` // the latest
 	Holders []Entry `json:"holders,omitempty"`
 	Waiters []Entry `json:"waiters,omitempty"`
+	Success int64   `json:"success,omitempty"` // of a job: see driver.Recorder
 }
 
 // Entry is a holder or a waiter.

@@ -10,7 +10,16 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// Store implements [driver.Store], [driver.Waiter] and [driver.Inspector] on a [Backend].
+var _ interface {
+	driver.Store
+	driver.Waiter
+	driver.Inspector
+	driver.Recorder
+	driver.Detacher
+	driver.Watcher
+} = (*Store)(nil)
+
+// Store implements [driver.Store] and its optional interfaces on a [Backend].
 type Store struct {
 	backend Backend
 	config  Config
@@ -24,11 +33,11 @@ type Store struct {
 func New(backend Backend, config Config) *Store {
 	t := &config.Traits
 	t.Ends, t.MaxTTL = driver.EndsClock, 30*24*time.Hour
-	t.Shared, t.Slots, t.Extend = true, true, true
+	t.Shared, t.Slots, t.Extend, t.Records, t.Detach = true, true, true, true, true
 	t.Batch, t.SameName = 64, true
 	config.Batch, config.Parallel = max(config.Batch, 1), max(config.Parallel, 1)
 	s := &Store{backend: backend, config: config}
-	s.watcher, _ = backend.(Watcher)
+	s.watcher, s.config.Traits.Watch = backend.(Watcher)
 	s.sweeps.sweeper, _ = backend.(Sweeper)
 	return s
 }
@@ -82,7 +91,7 @@ func (s *Store) updatesFor(claims []*driver.Claim) []*update {
 	for _, c := range claims {
 		u := byName[c.Name]
 		if u == nil {
-			u = &update{key: Key(s.config.Prefix, c.Name), apply: (*update).answer}
+			u = &update{key: Key(s.config.Prefix, c.Name), decode: Decode, apply: (*update).answer}
 			byName[c.Name], updates = u, append(updates, u)
 		}
 		u.claims = append(u.claims, c)

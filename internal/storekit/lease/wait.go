@@ -72,7 +72,10 @@ func (s *Store) Wait(ctx context.Context, c *driver.Claim) {
 
 func (s *Store) watch(ctx context.Context, wake context.CancelFunc, key, id, version string) {
 	defer wake()
-	for data := range s.watcher.Watch(ctx, key, version) {
+	for data, err := range s.watcher.Watch(ctx, key, version) {
+		if err != nil {
+			break
+		}
 		if r, err := Decode(data); err != nil || r.isDue(id) {
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -59,7 +60,8 @@ func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Sto
 	t.opened.Store(true)
 	return &Store{table: t, Store: lease.New(t, lease.Config{
 		Traits: driver.Traits{Guarantees: g, Slack: 5 * time.Millisecond, Calls: d.calls},
-		Prefix: o.Prefix, Resolution: d.resolution, Batch: d.batch, RenewBatch: renewBatch, Parallel: d.parallel,
+		Prefix: o.Prefix, Location: strings.ToLower(t.name.schema + "." + t.name.table), // some servers ignore case
+		Resolution: d.resolution, Batch: d.batch, RenewBatch: renewBatch, Parallel: d.parallel,
 	})}, nil
 }
 
