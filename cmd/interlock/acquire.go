@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
-	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,7 +50,7 @@ const attemptTimeout = 30 * time.Second
 // complete attempt.
 func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts []lock.SetupOption) (lock.Locker, *lock.Handle, error) {
 	deadline := time.Now().Add(o.wait.d)
-	locker, err := o.open(ctx, deadline, opts)
+	locker, err := o.open(ctx, r, deadline, opts)
 	if err == nil && o.skipIfDone > 0 {
 		err = o.marker(locker, name).validate()
 	}
@@ -63,6 +63,11 @@ func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts
 	} else if locker.Guarantees().Fencing > lock.FencingNone {
 		own = append(own, lock.WithToken())
 	}
+	why := slowStore
+	if o.wait.set {
+		why = lockReason(locker, name)
+	}
+	defer r.await(plainText(name), why)()
 	// A wait that ends before the store's first reply looks like an outage, so try first.
 	var first error
 	if !o.wait.forever && time.Until(deadline) < shortWait {
@@ -79,9 +84,6 @@ func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts
 	if !o.wait.forever {
 		own = append(own, lock.MaxWait(max(time.Until(deadline), time.Millisecond)))
 	}
-	if r.log == nil && !r.quiet && isTerminal(os.Stderr) {
-		defer showWait(locker, name)()
-	}
 	h, err := locker.Acquire(ctx, name, own...)
 	if first != nil && errors.Is(err, lock.ErrUnavailable) {
 		err = first
@@ -92,49 +94,39 @@ func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts
 // shortWait is a --wait that one request with a slow DNS look-up may use up.
 const shortWait = 8 * time.Second
 
-// showWait shows a person at a terminal who has the lock that interlock waits for, until
-// stop is called.
-func showWait(l lock.Locker, name string) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	began, told, done := time.Now(), false, make(chan struct{})
-	go func() {
-		defer close(done)
-		for holder := ""; ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(time.Second):
-			}
-			all, err := inspect(ctx, l, name)
-			is, id := "held by another owner", "?"
-			switch {
-			case errors.Is(err, lock.ErrUnavailable):
-				is, id = "store unavailable, retrying", "!"
-			case err == nil && len(all) > 0 && !all[0].Waits:
-				is, id = heldBy(all[0]), all[0].ID
-			}
-			if id != holder && ctx.Err() == nil {
-				holder, told = id, true
-				fmt.Fprintf(os.Stderr, "interlock: waiting for %s: %s\n", plainText(name), is)
-			}
+// lockReason asks the store who has the lock name.
+func lockReason(l lock.Locker, name string) reasonFunc {
+	return func(ctx context.Context, waited time.Duration) waitReason {
+		ctx, cancel := context.WithTimeout(ctx, slowAnswer)
+		defer cancel()
+		switch all, err := lock.Inspect(ctx, l, name); {
+		case errors.Is(err, lock.ErrUnavailable):
+			return outage(cmp.Or(errors.Unwrap(err), err)) // without "inspect"
+		case isHeld(all):
+			return waitReason{text: heldBy(all[0]), id: all[0].ID}
+		case waited < slowAnswer:
+			return waitReason{}
 		}
-	}()
-	return func() {
-		cancel()
-		if <-done; told {
-			fmt.Fprintf(os.Stderr, "interlock: waited %s for %s\n", short(time.Since(began)), plainText(name))
-		}
+		return waitReason{text: "not granted yet"}
 	}
 }
 
 // open opens the store. With --wait it keeps trying while the store is down.
-func (o *runOptions) open(ctx context.Context, deadline time.Time, opts []lock.SetupOption) (lock.Locker, error) {
+func (o *runOptions) open(ctx context.Context, r *reporter, deadline time.Time, opts []lock.SetupOption) (lock.Locker, error) {
+	var failure atomic.Pointer[error]
+	defer r.await("the store", func(ctx context.Context, waited time.Duration) waitReason {
+		if err := failure.Load(); err != nil {
+			return outage(*err)
+		}
+		return slowStore(ctx, waited)
+	})()
 	retry := backoff.Exponential{Min: 100 * time.Millisecond, Max: 500 * time.Millisecond}
 	for {
-		locker, err := openStore(ctx, o.url, opts...)
+		locker, err := dialStore(ctx, o.url, opts...)
 		if !errors.Is(err, lock.ErrUnavailable) || !o.wait.forever && time.Until(deadline) <= 0 {
 			return locker, err
 		}
+		failure.Store(&err)
 		select {
 		case <-ctx.Done():
 			return nil, err

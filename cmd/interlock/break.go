@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -126,7 +127,11 @@ func awaitRelease(ctx context.Context, out io.Writer, l lock.Locker, name string
 	for _, h := range holders {
 		timeout = max(timeout, h.Left+5*time.Second)
 	}
-	for announced := false; ; {
+	endWait := sync.OnceFunc(newReporter(false, false).announce("the release of "+plainText(name), func(_ context.Context, waited time.Duration) waitReason {
+		return waitReason{text: fmt.Sprintf("%s has up to %s to stop", ownersOf(holders), short(timeout-waited))}
+	}))
+	defer endWait()
+	for {
 		all, err := inspect(ctx, l, name)
 		if err != nil {
 			return 0, err
@@ -134,20 +139,20 @@ func awaitRelease(ctx context.Context, out io.Writer, l lock.Locker, name string
 		left := slices.DeleteFunc(slices.Clone(all), func(e lock.Entry) bool {
 			return !slices.ContainsFunc(holders, func(h lock.Entry) bool { return h.ID == e.ID })
 		})
-		took := short(time.Since(began))
+		over := time.Since(began) > timeout
+		if len(left) == 0 || over {
+			endWait()
+		}
 		switch {
 		case len(left) == 0 && len(all) > 0 && !all[0].Waits:
-			fmt.Fprintf(out, "revoked from %s after %s; now held by %s\n", ownersOf(holders), took, ownersOf(all[:1]))
+			fmt.Fprintf(out, "revoked from %s; now held by %s\n", ownersOf(holders), ownersOf(all[:1]))
 			return 0, nil
 		case len(left) == 0:
-			fmt.Fprintf(out, "revoked from %s after %s\n", ownersOf(holders), took)
+			fmt.Fprintf(out, "revoked from %s\n", ownersOf(holders))
 			return 0, nil
-		case time.Since(began) > timeout:
-			fmt.Fprintf(out, "%s still holds the revoked lock after %s: kill that process\n", ownersOf(left), took)
+		case over:
+			fmt.Fprintf(out, "%s still holds the revoked lock: kill that process\n", ownersOf(left))
 			return exitHeld, nil
-		case !announced && time.Since(began) > lock.DefaultTTL/2:
-			announced = true
-			fmt.Fprintf(out, "waiting up to %s for %s to release the lock\n", short(timeout-time.Since(began)), ownersOf(left))
 		}
 		select {
 		case <-ctx.Done():

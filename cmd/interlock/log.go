@@ -16,12 +16,14 @@ import (
 type reporter struct {
 	log      *slog.Logger // nil for people
 	quiet    bool         // do not report that the lock is held
+	terminal bool         // a person is watching
 	secrets  secrets
-	warnings io.Writer // gets the store's warnings
+	warnings io.Writer     // gets the store's warnings, and the reports of waits
+	outages  chan struct{} // gets a value when the Locker warns about a lock
 }
 
 func newReporter(asJSON, quiet bool) *reporter {
-	r := &reporter{quiet: quiet, secrets: argumentSecrets, warnings: os.Stderr}
+	r := &reporter{quiet: quiet, terminal: isTerminal(os.Stderr), secrets: argumentSecrets, warnings: os.Stderr, outages: make(chan struct{}, 1)}
 	if asJSON {
 		r.log = jsonLogger(os.Stderr)
 	}
@@ -46,14 +48,15 @@ func (r *reporter) logger() *slog.Logger {
 	if r.log != nil {
 		return r.log
 	}
-	return slog.New(warningHandler{slog.DiscardHandler, r.warnings})
+	return slog.New(warningHandler{slog.DiscardHandler, r.warnings, r.outages})
 }
 
 // warningHandler prints a Locker's warnings about its store. It drops those about one
 // lock, whose outcome the command reports itself.
 type warningHandler struct {
 	slog.Handler
-	w io.Writer
+	w       io.Writer
+	outages chan<- struct{}
 }
 
 func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
@@ -64,6 +67,10 @@ func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 	parts := []string{strings.TrimPrefix(record.Message, "lock: ")}
 	for a := range record.Attrs {
 		if a.Key == "name" {
+			select {
+			case h.outages <- struct{}{}:
+			default:
+			}
 			return nil
 		}
 		if a.Key != "backend" {
@@ -76,41 +83,55 @@ func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 
 // background writes to standard error from a goroutine of its own. Whoever reads the log may
 // be stuck, and the lock must be renewed and freed all the same.
-type background chan []byte
+type background chan logLine
+
+// logLine has a text to write, or a channel to close when all before it is written.
+type logLine struct {
+	text    []byte
+	written chan struct{}
+}
 
 // logInBackground has r log without a wait, until end is called. That waits a moment for what
 // is not written yet.
 func (r *reporter) logInBackground() (end func()) {
-	lines, done := make(background, 1000), make(chan struct{})
+	lines := make(background, 1000)
 	r.warnings = lines
 	if r.log != nil {
 		r.log = jsonLogger(lines)
 	}
 	go func() {
 		for line := range lines {
-			if line == nil {
-				close(done)
-				return
+			if line.written != nil {
+				close(line.written)
+				continue
 			}
-			_, _ = os.Stderr.Write(line)
+			_, _ = os.Stderr.Write(line.text)
 		}
 	}()
-	return func() {
-		select {
-		case lines <- nil:
-		default: // it is full
-		}
-		select {
-		case <-done:
-		case <-time.After(time.Second):
-		}
+	return func() { r.flush(time.Second) }
+}
+
+// flush waits until what was logged in the background is written, but not longer than limit.
+func (r *reporter) flush(limit time.Duration) {
+	lines, ok := r.warnings.(background)
+	if !ok {
+		return
+	}
+	written := make(chan struct{})
+	select {
+	case lines <- logLine{written: written}:
+	default: // it is full
+	}
+	select {
+	case <-written:
+	case <-time.After(limit):
 	}
 }
 
 // Write implements [io.Writer]. If a thousand lines wait, the next ones are dropped.
 func (b background) Write(line []byte) (int, error) {
 	select {
-	case b <- bytes.Clone(line):
+	case b <- logLine{text: bytes.Clone(line)}:
 	default:
 	}
 	return len(line), nil
@@ -121,6 +142,15 @@ func (r *reporter) note(event string, args ...any) {
 	if r.log != nil {
 		r.log.Info(event, args...)
 	}
+}
+
+// progress reports the state of a wait: as text to people, and as an event to programs.
+func (r *reporter) progress(text, event string, args ...any) {
+	if r.log != nil {
+		r.log.Info(event, args...)
+		return
+	}
+	fmt.Fprintln(r.warnings, "interlock: "+oneLine(r.secrets.redact(text)))
 }
 
 // skipped reports why COMMAND is left to another run.

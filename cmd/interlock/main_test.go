@@ -83,8 +83,11 @@ func start(t *testing.T, url string, args ...string) *process {
 
 func startWith(t *testing.T, change func(*exec.Cmd), url string, args ...string) *process {
 	t.Helper()
+	if url != "" {
+		args = append([]string{"--url", url}, args...)
+	}
 	p := &process{
-		t: t, cmd: exec.Command(program, append([]string{"run", "--url", url}, args...)...),
+		t: t, cmd: exec.Command(program, append([]string{"run"}, args...)...),
 		lines: make(chan string, 1000), stderr: new(bytes.Buffer),
 	}
 	p.cmd.Stderr = p.stderr
@@ -207,7 +210,7 @@ func look(t *testing.T, args ...string) (out, errOut string, code int) {
 	var stdout, stderr strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	cmd.Env = append(os.Environ(), "LOCK_URL=")
+	withEnv()(cmd)
 	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
 		t.Fatal(err)
 	}

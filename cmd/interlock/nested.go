@@ -37,6 +37,9 @@ func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) 
 		env = append(env, "LOCK_TOKEN="+strconv.FormatInt(int64(token), 10))
 	}
 	url, variable := os.Getenv("LOCK_URL"), "LOCK_URL"
+	if driver.TrimURL(url) == "" {
+		url = ""
+	}
 	switch {
 	case o.exportURL:
 		return append(env, "LOCK_URL="+driver.TrimURL(o.url)), func() {}

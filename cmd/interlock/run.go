@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"os/signal"
 	"strconv"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,7 +31,8 @@ interlock kills COMMAND. Suspending it (Ctrl-Z) kills COMMAND within one TTL, ex
 with file locks, which never expire.
 
 The store is --url, else LOCK_URL, else that of an enclosing run, else file:// (this
-user on this host only). Put passwords in LOCK_URL: other users can see arguments.
+user on this host only). An empty URL is an error. Put passwords in LOCK_URL: other
+users can see arguments.
 
 Exit codes are COMMAND's own, 128+n if signal n killed it, or:
 
@@ -97,7 +100,10 @@ func newRun(code *int) *cobra.Command {
 }
 
 func checkRunArgs(cmd *cobra.Command, args []string) error {
-	const usage = "; usage: interlock run NAME -- COMMAND"
+	usage := "; usage: interlock run NAME -- COMMAND"
+	if strings.Contains(cmd.Flag("url").Value.String(), "?") {
+		usage += "; put the URL in quotes if it has an '&'"
+	}
 	switch dash := cmd.ArgsLenAtDash(); {
 	case len(args) == 0:
 		return misuse{cmd, errors.New("missing lock name" + usage)}
@@ -201,6 +207,7 @@ func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
 		return 0
 	}
 
+	kept := keptLock{"--min-hold", time.Now().Add(o.minHold)}
 	token, _ := h.Token()
 	r.note("acquired", "name", name, "token", int64(token), "ttl", h.TTL().String())
 	env, cleanup := o.environment(h)
@@ -226,9 +233,11 @@ func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
 	if o.skipIfDone > 0 && end.code == 0 && end.err == nil && !end.told && !end.asked {
 		if err := o.marker(locker, name).set(h.Context()); err != nil {
 			r.warn("done", "command succeeded but may run again: cannot record success: "+err.Error())
+		} else {
+			kept = keptLock{"--skip-if-done", time.Now().Add(o.skipIfDone)}
 		}
 	}
-	code := o.finish(r, locker, h, end, passOn)
+	code := o.finish(r, locker, h, end, kept, passOn)
 	if end.interrupted {
 		endLog() // interlock does not return from the next line
 		interruptGroup()
@@ -236,15 +245,30 @@ func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
 	return code
 }
 
+// keptLock is a lock that stays after COMMAND has ended. On some stores interlock must stay too.
+type keptLock struct {
+	flag  string
+	until time.Time
+}
+
 // finish frees the lock and returns the exit code.
-func (o *runOptions) finish(r *reporter, locker lock.Locker, h *lock.Handle, end ending, signals <-chan os.Signal) int {
+func (o *runOptions) finish(r *reporter, locker lock.Locker, h *lock.Handle, end ending, kept keptLock, signals <-chan os.Signal) int {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+	var released atomic.Bool
+	endWait := r.await("the release of "+plainText(h.Name()), func(ctx context.Context, waited time.Duration) waitReason {
+		if left := time.Until(kept.until); left > 0 && released.Load() {
+			return waitReason{text: fmt.Sprintf("command has ended, but %s lasts for another %s", kept.flag, short(left)), id: kept.flag}
+		}
+		return slowStore(ctx, waited)
+	})
 	err := h.Release(ctx)
+	released.Store(err == nil)
 	lost := errors.Is(err, lock.ErrLost)
 	if closed := closeUnless(signals, end.asked || end.interrupted, locker); err == nil {
 		err = closed
 	}
+	endWait()
 	switch {
 	case end.err != nil:
 		r.fail("os", end.err.Error())

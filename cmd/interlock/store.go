@@ -1,11 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,13 +17,26 @@ import (
 
 var errNoStore = errors.New("missing store URL")
 
-// storeURL returns url, or LOCK_URL, or the store of an enclosing run.
+// storeURL returns url, or LOCK_URL, or the store of an enclosing run. It refuses what looks
+// like a URL that got lost on its way, since another store would exclude nobody.
 func storeURL(cmd *cobra.Command, url string) (string, error) {
-	if url = cmp.Or(url, os.Getenv("LOCK_URL")); url != "" {
+	source, given := "--url", url != "" || cmd.Flags().Changed("url")
+	if !given {
+		source = "LOCK_URL"
+		url, given = os.LookupEnv(source)
+	}
+	if driver.TrimURL(url) != "" {
 		return url, nil
+	}
+	// An enclosing run hides a LOCK_URL with a password, so there "$LOCK_URL" is empty.
+	if given && os.Getenv(hiddenURLEnv) == "" {
+		return "", misuse{cmd, fmt.Errorf("%s is empty: expected a store URL, such as redis://host:6379", source)}
 	}
 	if url, err := parentURL(); url != "" || err != nil {
 		return url, err
+	}
+	if name := strayParameter(os.Environ()); name != "" {
+		return "", misuse{cmd, fmt.Errorf("LOCK_URL is not set, but the variable %q is, as if the shell had split a URL at '&': put the URL in quotes, or pass --url", name)}
 	}
 	flag := "--url "
 	if cmd.Flag("url") == nil { // doctor has arguments instead
@@ -32,9 +45,40 @@ func storeURL(cmd *cobra.Command, url string) (string, error) {
 	return "", misuse{cmd, fmt.Errorf("%w: set LOCK_URL, or pass %sredis://host:6379 (or %[2]sfile:// for this host only)", errNoStore, flag)}
 }
 
-// openStore is lock.Open with a timeout. It prints the store's warnings, unless opts have
-// another Logger.
+// parameterName matches the parameters of the stores' URLs, and the usual ones of their clients.
+var parameterName = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
+	ttl grace max_hold min_hold owner token_base renew prefix ca cert key
+	acl tick leading_slash table context kubeconfig server
+	addr client_name cluster db eviction fencing master_name max_retries max_ttl protocol quarantine
+	raw_keys replicas sentinel\w* skip_verify user username password
+	application_name channel_binding connection_limit dbname default_query_exec_mode
+	default_transaction_read_only gssencmode host hostaddr keepalives\w* lock_max_waiters lock_prefix
+	options passfile pgbouncer port require_auth requirepeer role schema search_path service servicefile
+	synchronous_commit target_session_attrs timezone
+	charset collation loc parseTime serverTimezone socket sql_mode time_zone tls unix_socket useSSL
+	pool_\w+ ssl\w* timeout [a-z]+(_t|T)imeout`), "|") + `)$`)
+
+// strayParameter returns a variable that is named like a URL parameter, or "". A shell reads
+// "LOCK_URL=redis://host?prefix=shop&ttl=15s interlock" as two commands, and the second has
+// only the variable ttl.
+func strayParameter(env []string) string {
+	for _, v := range env {
+		if name, _, _ := strings.Cut(v, "="); parameterName.MatchString(name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// openStore is dialStore for a command that makes one attempt, and has no reporter.
 func openStore(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
+	defer newReporter(false, false).await("the store", slowStore)()
+	return dialStore(ctx, url, opts...)
+}
+
+// dialStore is lock.Open with a timeout. It prints the store's warnings, unless opts have
+// another Logger.
+func dialStore(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	return lock.Open(ctx, url, append([]lock.SetupOption{lock.Logger(newReporter(false, false).logger())}, opts...)...)

@@ -3,10 +3,13 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,7 +18,11 @@ import (
 )
 
 func withEnv(env ...string) func(*exec.Cmd) {
-	return func(c *exec.Cmd) { c.Env = append(append(os.Environ(), "LOCK_URL="), env...) }
+	return func(c *exec.Cmd) {
+		c.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool {
+			return strings.HasPrefix(v, "LOCK_URL=") || strayParameter([]string{v}) != ""
+		}), env...)
+	}
 }
 
 // withOwnHome keeps the default store in a temporary directory. Root's does not depend on
@@ -44,6 +51,83 @@ func TestDefaultStore(t *testing.T) {
 	startWith(t, withOwnHome(t, "LOCK_NAME=n"), "", "n", "--", "true").mustEnd(0)
 	// Earlier versions do not pass their store on.
 	startWith(t, withOwnHome(t, "LOCK_NAME=outer", "LOCK_SLOT=0"), "", "n", "--", "true").mustEnd(exitMisuse)
+}
+
+// script runs a line as cron does, with interlock in $0, and returns its output and exit code.
+func script(t *testing.T, line string, args ...string) (string, int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "sh", append([]string{"-c", line, program}, args...)...)
+	withEnv("HOME=" + t.TempDir())(cmd)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+func TestStoreURL_EmptyOrSplit(t *testing.T) {
+	t.Parallel()
+	const job = " n -- echo RAN"
+	lines := map[string]string{
+		`LOCK_URL=" " "$0" run` + job:                                 "LOCK_URL is empty",
+		`LOCK_URL='""' "$0" run` + job:                                "LOCK_URL is empty",
+		`LOCK_URL=memory://x "$0" run --url ""` + job:                 "--url is empty",
+		`LOCK_URL=memory://x "$0" status --url "''" n`:                "--url is empty",
+		`LOCK_URL=memory://x "$0" bench --url ""`:                     "empty",
+		`LOCK_URL=memory://x?prefix=shop&ttl=15s "$0" run -q` + job:   `"ttl"`,
+		`LOCK_URL=memory://x?ttl=15s&sslmode=require "$0" run` + job:  `"sslmode"`,
+		`LOCK_URL=memory://x?ttl=15s&dial_timeout=1s "$0" list`:       `"dial_timeout"`,
+		`"$0" run --url memory://x m -- env LOCK_URL= "$0" run` + job: "LOCK_URL is empty",
+		`"$0" run --url memory://x?prefix=shop&ttl=15s true; wait $!`: "in quotes",
+	}
+	for _, command := range []string{"run" + job, "status n", "list", "watch n", "break -y n", "doctor", "bench", "torture"} {
+		lines[`LOCK_URL= "$0" `+command] = "LOCK_URL is empty"
+	}
+	for line, says := range lines {
+		if out, code := script(t, line); code != exitMisuse || !strings.Contains(out, says) || strings.Contains(out, "RAN") {
+			t.Errorf("%s: exit code %d, want %d and %q: %s", line, code, exitMisuse, says, out)
+		}
+	}
+}
+
+func TestStoreURL_NestedRunsKeepTheirStore(t *testing.T) {
+	t.Parallel()
+	server := testserver.NeedRedis(t, testserver.RedisOptions{Args: []string{"--user", "app", "on", ">XZQ", "~*", "&*", "+@all"}})
+	for _, line := range []string{
+		`LOCK_URL=" " "$0" run --url "$1" n -- "$0" run n -- true`,
+		`prefix=/usr "$0" run --url "$1" n -- "$0" run n -- true`,
+		`LOCK_URL="$1" "$0" run n -- sh -c '"$0" run --url "$LOCK_URL" n -- true' "$0"`,
+	} {
+		if out, code := script(t, line, "redis://app:XZQ@"+server.Addr()); code != exitHeld {
+			t.Errorf("%s: exit code %d, want %d: %s", line, code, exitHeld, out)
+		}
+	}
+}
+
+func TestStrayParameter_KnowsTheDocumentedOnes(t *testing.T) {
+	pages, err := filepath.Glob("../../docs/backends/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("no pages: %v", err)
+	}
+	tables, names := regexp.MustCompile(`(?mi)^\| parameters? \|.*\n(\|.*\n)+`), regexp.MustCompile("`(\\w+)[=`]")
+	for _, page := range append(pages, "../../docs/urls.md") {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for row := range strings.Lines(strings.Join(tables.FindAllString(string(text), -1), "")) {
+			for _, m := range names.FindAllStringSubmatch(strings.Split(row, "|")[1], -1) {
+				if strayParameter([]string{m[1] + "=x"}) == "" {
+					t.Errorf("parameterName lacks %s of %s", m[1], page)
+				}
+			}
+		}
+	}
+	if name := strayParameter([]string{"USER=x", "http_proxy=x", "container=x", "npm_config_prefix=x", "npm_config_fetch_timeout=1"}); name != "" {
+		t.Errorf("%s is taken for a parameter", name)
+	}
 }
 
 func TestNestedRunInheritsTheStore(t *testing.T) {
