@@ -106,7 +106,7 @@ func FuzzRawKeys(f *testing.F) {
 				return
 			}
 			k := ks.Keys(name)
-			for _, key := range []string{k.Lock, k.Queue, k.Waiters, k.Void(), k.Holders()} {
+			for _, key := range []string{k.Lock, k.Queue, k.Waiters, k.Void(), k.Holders(), k.Record()} {
 				if cmp.Or(owners[key], name) != name || redisconn.HashSlot(key) != redisconn.HashSlot(name) {
 					t.Errorf("key %q of %q is shared, or in another hash slot", key, name)
 				}

@@ -60,7 +60,8 @@ end
 return token
 `)
 
-// renewScript renews locks, and never shortens one: a request may come late.
+// renewScript renews locks, and never shortens one: a request may come late. It leaves a
+// released lock that MinHold keeps alone, so that no ticket can resume it.
 //
 // KEYS locks
 // ARGV id and ttl in ms, of each
@@ -72,7 +73,7 @@ local answers = {}
 for i, key in ipairs(KEYS) do
   local id, held = ARGV[2 * i - 1], redis.pcall('GET', key)
   answers[i] = 0
-  if type(held) == 'string' and string.sub(held, 1, #id + 1) == id .. ' ' then
+  if type(held) == 'string' and string.sub(held, 1, #id + 1) == id .. ' ' and string.sub(held, #id + 2, #id + 2) ~= '+' then
     redis.call('PEXPIRE', key, math.max(tonumber(ARGV[2 * i]), redis.call('PTTL', key)))
     answers[i] = 1
   elseif type(held) == 'string' and string.sub(held, 1, #id + 1) == id .. '!' then

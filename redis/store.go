@@ -41,7 +41,7 @@ var _ driver.Waiter = (*store)(nil)
 // Traits implements [driver.Store].
 func (s *store) Traits() driver.Traits {
 	t := driver.Traits{Guarantees: driver.Guarantees{
-		Backend: "redis", Ends: driver.EndsClock, Extend: true, Shared: true, Slots: true,
+		Backend: "redis", Ends: driver.EndsClock, Extend: true, Shared: true, Slots: true, Records: true, Detach: true,
 		MinTTL: 100 * time.Millisecond, MaxTTL: 30 * 24 * time.Hour,
 	}, Slack: 2 * time.Millisecond, Batch: 128, Calls: 4, SameName: true, Prompt: s.pool != nil && s.pool.Prompt()}
 	if s.counters != nil {

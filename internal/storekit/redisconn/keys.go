@@ -41,6 +41,9 @@ func (k Keys) Void() string { return k.Base() + voidSuffix }
 // Holders returns the key with the holders of a lock that several have.
 func (k Keys) Holders() string { return k.Base() + ":holders" }
 
+// Record returns the key with the last success of the job that has the lock's name.
+func (k Keys) Record() string { return k.Base() + ":record" }
+
 // KeysOf returns the keys of a name. They share the memory of one string.
 func KeysOf(prefix, name string) Keys {
 	all := prefix + "{" + keyescape.Encode(name, keyescape.Marks+"/") + "}" + waitersSuffix
@@ -94,6 +97,11 @@ func (ks Keyspace) Internal() string {
 		return ks.Prefix + rawMarker + ":"
 	}
 	return ks.Prefix
+}
+
+// Namespace returns the result of driver.Detacher's method for the Keyspace in a database.
+func (ks Keyspace) Namespace(db int) string {
+	return fmt.Sprintf("db=%d raw_keys=%t prefix=%s", db, ks.Raw, ks.Prefix)
 }
 
 // Keys returns the keys of a name, which share a hash slot. Raw auxiliary keys depend on the

@@ -1,0 +1,45 @@
+package redis
+
+import (
+	"context"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
+)
+
+var _ driver.Detacher = (*store)(nil)
+
+// Detach implements [driver.Detacher]. It is a renewal, since a lock depends on nothing but its key.
+func (s *store) Detach(ctx context.Context, c *driver.Claim) {
+	renewal := *c // a user's client may ignore ctx, and answer after the return
+	answer, err := await.Call(ctx, func() (driver.Answer, error) {
+		renewal.Op, renewal.Sent, renewal.Answer = driver.Renew, driver.Now(), driver.Answer{}
+		s.renewExclusive(ctx, []*driver.Claim{&renewal}, 1)
+		return renewal.Answer, nil
+	}, nil)
+	if c.Answer = answer; err != nil {
+		c.Err = classifyError(err)
+	}
+}
+
+// Resume implements [driver.Detacher].
+func (s *store) Resume(ctx context.Context, c *driver.Claim) {
+	if err := s.keyspace.CheckName(c.Name); err != nil {
+		c.State, c.Err = driver.Gone, err
+		return
+	}
+	c.Data = &claimState{keys: s.keyspace.Keys(c.Name)}
+	s.Detach(ctx, c)
+}
+
+// Namespace implements [driver.Detacher].
+func (s *store) Namespace() string {
+	db := 0
+	if client, ok := redisconn.Unwrap(s.client).(*goredis.Client); ok {
+		db = client.Options().DB
+	}
+	return s.keyspace.Namespace(db)
+}
