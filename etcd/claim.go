@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -20,8 +21,8 @@ import (
 // its key is attached to the lock's lease. Until then the key is attached to a lease that
 // ends soon, so that a waiter that died blocks nobody for long.
 //
-// After a grant only a release changes it. Renewals read its key, revision and record at
-// the same time.
+// After a grant only a release or Detach changes it. Renewals read its key, revision and
+// record at the same time.
 type claimState struct {
 	queue, key string // every key of the queue begins with queue
 	id         string // the claim's, if key has another
@@ -30,7 +31,7 @@ type claimState struct {
 	owner      string
 	others     int // see driver.Claim
 	ttl        time.Duration
-	lock       *lease // for the held lock
+	lock       *lease // for the held lock; nil if it was resumed
 	wait       *lease // for the waiting key; nil if it never waited
 	left       sync.Once
 
@@ -49,6 +50,9 @@ type claimState struct {
 	late      []*hedgeState // requests that may still be carried out and create the key
 	unread    bool          // such a request may have been carried out, and nobody read its answer
 	keepAlive *keepAlive    // the last keep-alive of the lock's lease before the last request was sent
+
+	detached atomic.Bool  // Detach has begun, or it was resumed: see detach.go
+	ownLease atomic.Int64 // the lease of its own that the key had last; 0 if none
 }
 
 func (st *store) newClaimState(c *driver.Claim, l *lease) *claimState {
@@ -90,6 +94,9 @@ func (p *claimState) leave() {
 }
 
 func (p *claimState) leases() []*lease {
+	if p.lock == nil {
+		return nil
+	}
 	if p.wait == nil {
 		return []*lease{p.lock}
 	}
@@ -141,6 +148,7 @@ func (st *store) forget(claims []*driver.Claim) {
 				st.keys.put(p.queue, strings.Clone(p.key[len(p.queue):]))
 			}
 			p.leave()
+			st.revokeOwnLease(p)
 			c.Data = nil
 		}
 	}

@@ -72,13 +72,17 @@ func claimID(kv *mvccpb.KeyValue) string { return cmp.Or(parseRecord(kv).id, key
 
 // left returns how long a lease lives unless it is renewed; 0 if that is not known.
 func (st *store) left(ctx context.Context, lease int64) time.Duration {
-	res, err := hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
-		return st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
-	})
+	res, err := st.timeToLive(ctx, lease)
 	if err != nil || res.TTL < 0 {
 		return 0
 	}
 	return max(time.Duration(res.TTL)*time.Second, time.Millisecond) // it counts whole seconds
+}
+
+func (st *store) timeToLive(ctx context.Context, lease int64) (*clientv3.LeaseTimeToLiveResponse, error) {
+	return hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+		return st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
+	})
 }
 
 // List implements [driver.Inspector].

@@ -47,7 +47,7 @@ const idLen = 26
 
 // record is the content of a claim's key. Its value is
 //
-//	ttl[+others[#slot]] lease[/id][@until:term][!] owner
+//	ttl[+others[#slot] | +dterm] lease[/id][@until:term][!] owner
 //
 // or, in format 1, only the TTL and the owner.
 type record struct {
@@ -61,13 +61,22 @@ type record struct {
 	revoked bool             // by Break
 	owner   string
 
+	detached  bool   // the lease is its own: see detach.go
+	grantTerm uint64 // the last raft term seen before that lease was granted
+
 	released bool // only MinHold keeps it; not stored
 }
+
+// detachedMark is in the place of others, where every release reads it as 0. 51a609d would
+// refuse to break a lock with a mark behind its lease.
+const detachedMark = "+d"
 
 func (r record) String() string {
 	value := strconv.FormatInt(r.ttl.Milliseconds(), 10)
 	if r.others > 0 {
 		value += "+" + strconv.Itoa(r.others) + r.mark
+	} else if r.detached {
+		value += detachedMark + strconv.FormatUint(r.grantTerm, 10)
 	}
 	value += " " + hex(r.lease)
 	if r.id != "" {
@@ -90,6 +99,10 @@ func parseRecord(kv *mvccpb.KeyValue) record {
 	r := record{ttl: time.Duration(ms) * time.Millisecond, others: othersOf(kv.Value), owner: rest}
 	if i := strings.IndexByte(first, '#'); i >= 0 {
 		r.mark = first[i:]
+	}
+	if _, term, ok := strings.Cut(first, detachedMark); ok {
+		r.grantTerm, _ = strconv.ParseUint(term, 10, 64)
+		r.detached = true
 	}
 	state, owner, ok := strings.Cut(rest, " ")
 	state, revoked := strings.CutSuffix(state, "!")

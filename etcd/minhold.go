@@ -29,19 +29,19 @@ func (st *store) releaseWithMinHold(ctx context.Context, c *driver.Claim) {
 			return
 		}
 		kept := keys[0] != nil && parseRecord(keys[0]).released // by an earlier copy of the request
-		if !kept && (keys[0] == nil || !p.holds(keys[0])) {
+		if !kept && (keys[0] == nil || !p.holds(keys[0]) && (!p.detached.Load() || !isHolder(keys[0]))) {
 			st.freeNow(ctx, c)
 			return
 		}
 		if !kept {
-			r := p.record(p.lock.id)
-			r.until, r.term = until, term
+			r := parseRecord(keys[0])
+			r.until, r.term, r.detached = until, term, false
 			kept, err = st.moveToOwnLease(ctx, keys[0], r, c.Keep)
 		}
 		switch {
 		case errors.Is(err, rpctypes.ErrNoSpace): // renewals need no space
 			if st.renew(ctx, []*driver.Claim{c}); c.State == driver.Granted {
-				c.Left = max(p.ttl-driver.Now().Sub(c.From), time.Millisecond)
+				c.Left = max(c.TTL-driver.Now().Sub(c.From), time.Millisecond)
 			}
 			return
 		case err != nil:
@@ -50,6 +50,7 @@ func (st *store) releaseWithMinHold(ctx context.Context, c *driver.Claim) {
 		case kept:
 			c.Answer = driver.Answer{State: driver.Granted, Left: c.Keep}
 			p.leave()
+			st.revokeOwnLease(p)
 			return
 		}
 	}
@@ -81,8 +82,8 @@ func (st *store) checkMinHold(ctx context.Context, c *driver.Claim, before []*mv
 		switch r := parseRecord(kv); {
 		case r.overdue(term):
 			overdue = append(overdue, ifUnchanged(kv, clientv3.OpDelete(string(kv.Key))))
-		case i > 0 || !r.released:
-		case r.until.IsZero(): // written by an earlier release
+		case i > 0 || !r.released && !r.detached:
+		case r.until.IsZero(): // detached, or written by an earlier release
 			c.Left = st.left(ctx, kv.Lease)
 		default:
 			c.Left = max(time.Until(r.until), time.Millisecond)

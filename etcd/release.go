@@ -17,7 +17,7 @@ import (
 func (p *claimState) releaseTxn() part {
 	p.endWait(false)
 	t := part{then: []clientv3.Op{clientv3.OpDelete(p.key)}}
-	if p.reusable = p.reusable && p.rev != 0; p.reusable { // a proxy may repeat the request when a later claim has the key
+	if p.reusable = p.reusable && p.rev != 0; p.reusable || p.detached.Load() { // a proxy may repeat the request when a later claim has the key
 		t.ifs = []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(p.key), "=", p.rev)}
 	}
 	return t

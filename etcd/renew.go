@@ -36,8 +36,22 @@ type renewal struct {
 	err       error // the claims' answers count only if it is nil
 }
 
-// renew keeps each lease alive once, and confirms all locks with one read.
+// renew renews locks. A lock that was detached while its shared lease was being renewed is
+// renewed again: that lease no longer says how long it lasts.
 func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
+	detached := func(c *driver.Claim) bool { return c.Data.(*claimState).detached.Load() }
+	st.renewShared(ctx, slices.DeleteFunc(slices.Clone(claims), detached))
+	var wg sync.WaitGroup
+	for _, c := range claims {
+		if detached(c) {
+			wg.Go(func() { c.Answer = st.prolong(ctx, c, true) })
+		}
+	}
+	wg.Wait()
+}
+
+// renewShared keeps each lease alive once, and confirms all locks with one read.
+func (st *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 	for attempt := 0; len(claims) > 0 && attempt < 4; attempt++ {
 		renewals := st.keepLeasesAlive(ctx, claims, attempt > 0)
 		var alive []*driver.Claim

@@ -216,11 +216,15 @@ func (st *store) revoke(l *lease) {
 		st.revoke(r)
 	}
 	l.end()
+	st.revokeID(l.id)
+}
+
+func (st *store) revokeID(id clientv3.LeaseID) {
 	st.ending.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), max(2*time.Second, 3*st.latency.expected()))
 		defer cancel()
 		_, _ = hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
-			return st.client.Revoke(ctx, l.id)
+			return st.client.Revoke(ctx, id)
 		})
 	})
 }

@@ -122,7 +122,7 @@ func (st *store) Traits() driver.Traits {
 		Guarantees: driver.Guarantees{
 			Backend: "etcd", Fencing: driver.FencingConsensus, Ends: driver.EndsClock,
 			MinTTL: st.minTTL, MaxTTL: maxTTL, FIFO: true, Shared: true, Slots: true,
-			Records:  true,
+			Records: true, Detach: true, Watch: true,
 			Survives: driver.FaultRestart | driver.FaultClock | st.survives,
 		},
 		Slack:   slack,
