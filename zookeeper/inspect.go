@@ -60,6 +60,7 @@ type queueEntry struct {
 	driver.Entry
 	path string
 	node
+	fits bool // it has the lock, or may take it
 }
 
 // queue returns the holders and waiters of a lock, in order. A claim has a lock that
@@ -86,14 +87,15 @@ func (s *session) queue(ctx context.Context, name string) ([]queueEntry, error) 
 		}
 		var c driver.Claim
 		describe(&c, n)
-		all = append(all, queueEntry{driver.Entry{Name: name, ID: names[i][:idLen], Owner: c.Holder, Waits: true}, parent + "/" + names[i], n})
+		all = append(all, queueEntry{driver.Entry{Name: name, ID: names[i][:idLen], Owner: c.Holder, Waits: true}, parent + "/" + names[i], n, false})
 	}
 	slices.SortFunc(all, func(a, b queueEntry) int { return cmp.Compare(a.created, b.created) })
 	room := driver.Any // how many holders all claims so far allow beside each
 	for i := range all {
 		s := &all[i]
 		others := othersOf(s.path[len(parent)+1:])
-		if room = min(room, others); i > room || s.version == waitingVersion {
+		room = min(room, others)
+		if s.fits = i <= room; !s.fits || s.version == waitingVersion {
 			continue
 		}
 		var c driver.Claim

@@ -112,7 +112,7 @@ func (st *store) Traits() driver.Traits {
 		Guarantees: driver.Guarantees{
 			Backend: "zookeeper", Fencing: driver.FencingConsensus, Ends: driver.EndsClock,
 			MinTTL: st.minTTL, MaxTTL: st.maxTTL, FIFO: true, Shared: true, Slots: true,
-			Survives: st.survives, Records: true,
+			Survives: st.survives, Records: true, Watch: true,
 		},
 		Slack: slack,
 		Batch: 256,
