@@ -11,7 +11,8 @@
 // Each acquisition has a key in the queue of its name, and the first in the queue has the
 // lock. Taking a free lock is one round trip. The token is the revision that created the
 // key. A Locker has one lease per TTL in use and 256 locks.
-// docs/backends/etcd.md says more.
+// A detached lock has a lease of its own, whose time starts again at each restart or
+// election. docs/backends/etcd.md says more.
 //
 // # How it waits
 //
