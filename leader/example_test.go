@@ -71,3 +71,36 @@ func ExampleOf() {
 	// web-1 leads
 	// error: <nil>
 }
+
+func ExampleWatch() {
+	ctx := context.Background()
+	locker, err := lock.Open(ctx, "memory://followers")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close()
+
+	// Usually another process: a candidate whose label is its address.
+	candidate := func() {
+		_ = leader.Run(ctx, locker, "scheduler", func(ctx context.Context, _ leader.Term) error {
+			<-ctx.Done()
+			return nil
+		}, leader.LockOptions(lock.Owner("web-1:8080")))
+	}
+
+	for e, err := range leader.Watch(ctx, locker, "scheduler") {
+		switch {
+		case err != nil: // the loop ends by itself if the error is permanent
+			fmt.Println("not known:", err)
+		case e == nil:
+			fmt.Println("nobody leads")
+			go candidate()
+		default:
+			fmt.Println("send requests to", e.Owner)
+			return
+		}
+	}
+	// Output:
+	// nobody leads
+	// send requests to web-1:8080
+}
