@@ -20,10 +20,13 @@ type claimState struct {
 	id, owner string
 	arrival   int64 // when it first asked: see clocks.now. The first to come has precedence
 
+	resumed       bool           // Resume made it, so it may be dropped without a Free
+	detachedUntil driver.Instant // if resumed: when the lock was to expire on a majority
+
 	mu            sync.Mutex
 	number        int64          // of the last request
 	wasHeld       bool           // a majority has given the lock
-	released      bool           // it was released, and stays for MinHold
+	released      bool           // it was detached, or released and stays for MinHold
 	over          bool           // nothing may stay at the servers
 	freed         int            // how many servers had the lock until it was freed there
 	checkingLoss  bool           // it waits for a server that may say whether the lock was lost

@@ -67,9 +67,12 @@ func compareKeys(t *testing.T, addr string, rows [][]string) {
 				text += fmt.Sprintf("%s with score %.0f", m.Member, m.Score)
 			}
 		case "hash":
+			var fields []string
 			for field, value := range c.HGetAll(t.Context(), key).Val() {
-				text += field + ": " + value
+				fields = append(fields, field+": "+value)
 			}
+			slices.Sort(fields)
+			text = strings.Join(fields, ", ")
 		}
 		pattern := strings.NewReplacer("<µs>", `\d{16}`, "<ms>", `\d{13}`, "<channel>", `[A-Z2-7]{26}`, "<run>", `[0-9a-f]{40}`).Replace(regexp.QuoteMeta(row[2]))
 		if !regexp.MustCompile("^" + pattern + "$").MatchString(text) {

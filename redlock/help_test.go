@@ -99,7 +99,9 @@ func residue(ctx context.Context, addrs []string, name string) (left []string, e
 			return nil, err
 		}
 		for _, k := range keys {
-			left = append(left, addr+" "+k)
+			if !strings.HasSuffix(k, "}:record") { // it outlasts the lock
+				left = append(left, addr+" "+k)
+			}
 		}
 	}
 	return left, nil

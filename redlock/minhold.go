@@ -1,6 +1,6 @@
 package redlock
 
-// markReleased notes that only MinHold keeps the lock, so that no server gets it for a full TTL.
+// markReleased notes that only MinHold or a ticket keeps the lock, so that no server is refilled.
 func (h *claimState) markReleased() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -71,6 +71,21 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 	return errs
 }
 
+// gather is askAll for calls with a result, which is the zero value where they fail.
+func gather[T any](ctx context.Context, s *store, ask func(context.Context, *node) (T, error)) ([]T, []error) {
+	written, results := make([]T, len(s.nodes)), make([]T, len(s.nodes))
+	errs := s.askAll(ctx, func(ctx context.Context, n *node) (err error) {
+		written[n.i], err = ask(ctx, n)
+		return err
+	})
+	for i, err := range errs {
+		if err == nil { // any other call may still be under way
+			results[i] = written[i]
+		}
+	}
+	return results, errs
+}
+
 // askMajority calls ask for all servers at once. It returns the errors unless ask succeeds for a
 // majority.
 func (s *store) askMajority(ctx context.Context, ask func(context.Context, *node) error) error {

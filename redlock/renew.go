@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,11 +34,14 @@ type renewed struct {
 	failed []error
 }
 
-func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
+func (s *store) renew(ctx context.Context, claims []*driver.Claim) { s.runRenewal(ctx, claims) }
+
+// runRenewal sets the answer of each claim, and returns the renewal when it is over.
+func (s *store) runRenewal(ctx context.Context, claims []*driver.Claim) *renewal {
 	r := &renewal{s: s, asked: make([]renewed, len(claims))}
 	shortest := s.o.MaxTTL
 	for k, c := range claims {
-		ttl, op := c.TTL, opRenew
+		ttl, op := s.stateOf(c).renewalTTL(c.TTL), opRenew
 		if c.Op == driver.Free {
 			ttl, op = c.Keep, opKeep
 			if c.Keep < s.o.MaxTTL { // else more of MinHold may follow, and refills go on
@@ -55,6 +57,7 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 	s.poll(ctx, bound, func(i int) { r.ask(bound, i) }, r.decided)
 	r.close(claims)
 	r.refill()
+	return r
 }
 
 // ask asks server i to renew the locks that it has.
@@ -132,17 +135,20 @@ func (r *renewal) close(claims []*driver.Claim) {
 	n, q := len(r.s.nodes), r.s.quorum
 	for k, c := range claims {
 		a := &r.asked[k]
+		again := refill{a.h, time.Duration(a.ms) * time.Millisecond}
 		switch yes := r.s.votes(a.yes); {
 		case yes >= q:
 			c.Answer = driver.Answer{State: driver.Granted}
-			r.confirmed = append(r.confirmed, refill{a.h, cmp.Or(c.Keep, c.TTL)})
+			r.confirmed = append(r.confirmed, again)
 		case n-a.no < q:
 			if c.Answer = (driver.Answer{State: driver.Gone, Err: driver.ErrTaken}); a.broken {
 				c.Err = driver.ErrRevoked
 			}
 		default:
 			c.Answer = driver.Answer{Err: r.s.quorumError(fmt.Sprintf("%d of %d servers renewed the lock, %d are needed", yes, n, q), a.failed)}
-			r.unconfirmed = append(r.unconfirmed, refill{a.h, cmp.Or(c.Keep, c.TTL)})
+			if !a.h.resumed { // if it is gone, no Free would undo the refill, and its ticket would work again
+				r.unconfirmed = append(r.unconfirmed, again)
+			}
 		}
 	}
 }

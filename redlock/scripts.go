@@ -19,6 +19,7 @@ var (
 	opYield        any = "yield"         // id, number: free what requests up to number took, but stay in the queue
 	opFree         any = "free"          // id, number: the same, and leave the queue
 	opRevokeShared any = "revoke-shared" // id: break a reader's lock, unless it is released
+	opFind         any = "find"          // id: reply "<ms left> <its entry>" if it has the lock alone
 	opCounter      any = "counter"       // "", token: raise the counter to token, or only read it if that is 0
 )
 
@@ -79,6 +80,9 @@ local function slowPath()
       return renew(entry, n, op == 'keep')
     elseif op == 'revoke-shared' then
       return revokeReader(entry)
+    elseif op == 'find' then
+      local own, left = find(entry)
+      return own and not shared and decimal(left) .. ' ' .. own or 0
     end
     return refusal or wrongType or take(entry, n, op)
   end

@@ -46,7 +46,7 @@ func (s *store) Traits() driver.Traits {
 	}
 	return driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "redlock", Fencing: fencing, Ends: driver.EndsClock,
-		MinTTL: minTTL, MaxTTL: s.o.MaxTTL, Extend: true, Shared: true, Slots: true, NumberedSlots: true,
+		MinTTL: minTTL, MaxTTL: s.o.MaxTTL, Extend: true, Shared: true, Slots: true, NumberedSlots: true, Records: true, Detach: true,
 		Survives: driver.FaultServer | driver.FaultPartition,
 	}, Slack: 2 * time.Millisecond, Batch: maxBatch, Calls: 4, Prompt: true, SameName: true}
 }

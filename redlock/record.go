@@ -1,0 +1,153 @@
+package redlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/bits"
+	"slices"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
+)
+
+// Each operation on a record reads all servers, takes the greatest record, and writes its result
+// to those that lack it. A removal is a record too, without a time and of the next generation. So
+// records only grow, and neither a server that was away nor a late write can undo a removal.
+//
+// A majority is enough to answer, but the others are waited for: after a restart, the only copy
+// that is left may be on the slowest server.
+
+var _ driver.Recorder = (*store)(nil)
+
+// ReadRecord implements [driver.Recorder]. It copies the record to servers that lack it.
+func (s *store) ReadRecord(ctx context.Context, name string) (int64, error) {
+	if err := s.keyspace.CheckName(name); err != nil {
+		return 0, err
+	}
+	r := s.readReplicas(ctx, name, false)
+	if err := r.check(); err != nil {
+		return 0, err
+	}
+	_ = r.write(ctx, r.latest) // the user may be allowed only to read
+	return r.latest.Scheduled, nil
+}
+
+// RaiseRecord implements [driver.Recorder].
+func (s *store) RaiseRecord(ctx context.Context, name string, millis int64) error {
+	if err := s.keyspace.CheckName(name); err != nil {
+		return err
+	}
+	r := s.readReplicas(ctx, name, false)
+	// The job has run, so write even if a removal may have been missed.
+	return cmp.Or(r.check(), r.write(ctx, redisconn.Record{Generation: r.latest.Generation, Scheduled: max(r.latest.Scheduled, millis)}))
+}
+
+// RemoveRecord implements [driver.Recorder].
+func (s *store) RemoveRecord(ctx context.Context, name string) error {
+	if err := s.keyspace.CheckName(name); err != nil {
+		return err
+	}
+	r := s.readReplicas(ctx, name, true)
+	if err := r.check(); err != nil {
+		return err
+	}
+	removed := redisconn.Record{Generation: r.latest.Generation}
+	if slices.ContainsFunc(r.replicas, func(c recordReplica) bool { return c.err != nil || c.malformed || c.Scheduled > 0 }) {
+		removed.Generation++
+	}
+	return r.write(ctx, removed)
+}
+
+// recordReplicas is what the servers have of one record.
+type recordReplicas struct {
+	s        *store
+	keys     redisconn.Keys
+	replicas []recordReplica // by server
+	latest   redisconn.Record
+}
+
+type recordReplica struct {
+	redisconn.Record
+	err       error // why the server does not count
+	doubt     error // why it may have lost the record just now
+	malformed bool
+}
+
+// readReplicas reads a record from all servers. One that has other data in its place counts only
+// for a removal.
+func (s *store) readReplicas(ctx context.Context, name string, removal bool) *recordReplicas {
+	r := &recordReplicas{s: s, keys: s.keyspace.Keys(name)}
+	replicas, errs := gather(ctx, s, func(ctx context.Context, n *node) (c recordReplica, err error) {
+		read, mark := r.keys.ReadRecord(), redisconn.Command("get", n.mark)
+		redisconn.Send(ctx, n.client, &read, &mark)
+		c.Record, err = redisconn.ParseRecord(&read)
+		if c.malformed = removal && errors.Is(err, redisconn.ErrMalformedRecord); c.malformed {
+			err = nil
+		}
+		var known string
+		if known, c.doubt = n.quarantine.vote(); c.doubt == nil && s.o.Quarantine == On && mark.Val() != known {
+			c.doubt = fmt.Errorf("%w: server was restarted or flushed", driver.ErrUnavailable)
+		}
+		return c, err
+	})
+	for i := range replicas {
+		if replicas[i].err = errs[i]; errs[i] == nil && replicas[i].Compare(r.latest) > 0 {
+			r.latest = replicas[i].Record
+		}
+	}
+	r.replicas = replicas
+	return r
+}
+
+// check returns an error if the servers that did not answer may have a later record. As for a
+// lock, a server in quarantine has no vote.
+func (r *recordReplicas) check() error {
+	var voters uint64
+	var failed, doubts []error
+	for i, c := range r.replicas {
+		switch n := r.s.nodes[i]; {
+		case c.err != nil:
+			failed = append(failed, n.classifyError(c.err))
+		case c.doubt != nil:
+			doubts = append(doubts, n.classifyError(c.doubt))
+		default:
+			voters |= 1 << i
+		}
+	}
+	if failed == nil || r.s.votes(voters) >= r.s.quorum {
+		return nil
+	}
+	if len(failed) <= len(r.replicas)-r.s.quorum { // else the end of a quarantine would not help
+		failed = append(failed, doubts...)
+	}
+	return r.s.quorumError(fmt.Sprintf("%d of %d servers can vouch for the record, %d are needed", bits.OnesCount64(voters), len(r.replicas), r.s.quorum), failed)
+}
+
+// write raises the record on the servers that have answered, and returns nil if a majority has it.
+func (r *recordReplicas) write(ctx context.Context, record redisconn.Record) error {
+	s := r.s
+	errs := s.askAll(ctx, func(ctx context.Context, n *node) error {
+		if c := r.replicas[n.i]; c.err != nil || c.Record == record {
+			return c.err
+		}
+		raise := r.keys.RaiseRecord(record)
+		n.client.send(ctx, &raise, false)
+		_, err := redisconn.ParseRecord(&raise)
+		return err
+	})
+	var stored uint64
+	var failed []error
+	for i, err := range errs {
+		if err == nil {
+			stored |= 1 << i
+		} else {
+			failed = append(failed, s.nodes[i].classifyError(err))
+		}
+	}
+	if s.votes(stored) >= s.quorum {
+		return nil
+	}
+	return s.quorumError(fmt.Sprintf("%d of %d servers stored the record, %d are needed", s.votes(stored), len(s.nodes), s.quorum), failed)
+}
