@@ -61,6 +61,8 @@ const (
 	needMaintenance = "Maintenance" // Subject.Maintenance
 	needLong        = "Long"        // Subject.Long
 	needHostName    = "HostName"    // several loopback addresses
+
+	needUnwrap = "Unwrap" // a wrapper around the Locker has the method Unwrap; the suite finds out by itself
 )
 
 // Abilities returns the names that Subject.Without may have: Steal, Residue, Pause (with
@@ -79,7 +81,7 @@ func Checks() []Check { return slices.Clone(checks) }
 
 // The network checks begin first: they take longest, and others run meanwhile.
 var checks = withCases(slices.Concat(
-	lateChecks, outageChecks, maintenanceChecks, networkChecks,
+	lateChecks, outageChecks, maintenanceChecks, networkChecks, detachChecks, recordChecks, watchChecks,
 	exclusionChecks, kindChecks, slotChecks, releaseChecks, trustChecks, ttlChecks, waitChecks, nameChecks, tokenChecks,
 	lifeChecks, inspectChecks, urlChecks, ctxChecks, processChecks, loadChecks, serverChecks,
 ))

@@ -39,7 +39,7 @@ var serverChecks = []Check{
 	},
 	{
 		Name: "locks-survive-restart", needs: restart, not: onlySurvivingRestart, phase: disturbing,
-		Rule: "If the store promises it, a lock survives a crash and restart of the server.",
+		Rule: "If the store promises it, locks, detached locks and records survive a crash and restart of the server.",
 		run:  locksSurviveRestart,
 	},
 	{
@@ -200,6 +200,14 @@ func serverRestart(ctx context.Context, t *T) error {
 func locksSurviveRestart(ctx context.Context, t *T) error {
 	a, b, name := t.open(), t.open(), t.name()
 	h := a.take(name, lock.TTL(t.ttl(20*time.Second)))
+	records, detaches := t.promise().Records && t.has(needUnwrap), t.promise().Detach && t.has(needUnwrap)
+	var lease detached
+	if detaches {
+		lease = a.takeDetached()
+	}
+	if records {
+		a.raise(name, period(1))
+	}
 	restart := t.crash()
 	t.pause(300 * time.Millisecond)
 	restart()
@@ -214,6 +222,12 @@ func locksSurviveRestart(ctx context.Context, t *T) error {
 		return fmt.Errorf("Extend after a crash of the server: %w", err)
 	}
 	a.freeOnceUp(h)
+	if records {
+		b.wantRecord(name, period(1), "after a crash of the server")
+	}
+	if detaches {
+		b.freeOnceUp(b.resume(lease, lock.MaxWait(opBound)))
+	}
 	return nil
 }
 

@@ -36,6 +36,8 @@ type order struct {
 	Kind    string // "", shared or slots
 	Within  time.Duration
 	Dir     string // of a dirGuard
+
+	Detachable bool
 }
 
 // reply is the child's answer.
@@ -46,6 +48,7 @@ type reply struct {
 	LastOK time.Duration // clock.Common before the last call of Handle.Err that returned nil
 	Ended  time.Duration // clock.Common after Handle.Context had ended
 	Cycles int
+	Ticket string
 }
 
 // sentinels has the errors that a reply can identify.

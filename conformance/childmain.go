@@ -117,6 +117,11 @@ func (p *part) play(o order) reply {
 		return told(h.Confirm(ctx))
 	case "release":
 		return told(h.Release(ctx))
+	case "detach":
+		ticket, err := h.Detach(ctx, o.TTL)
+		r := told(err)
+		r.Ticket = ticket
+		return r
 	case "watch":
 		h.watch()
 		return reply{}
@@ -139,6 +144,9 @@ func (p *part) take(ctx context.Context, o order) reply {
 	opts := []lock.Option{lock.TTL(o.TTL)}
 	if o.NoRenew {
 		opts = append(opts, lock.NoRenew())
+	}
+	if o.Detachable {
+		opts = append(opts, lock.Detachable())
 	}
 	if o.MinHold > 0 {
 		opts = append(opts, lock.MinHold(o.MinHold))

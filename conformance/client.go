@@ -23,6 +23,7 @@ type handle interface {
 	Deadline() time.Time
 	Extend(ctx context.Context, ttl time.Duration) error
 	Release(ctx context.Context) error
+	Detach(ctx context.Context, d time.Duration) (ticket string, err error)
 }
 
 var _ handle = (*lock.Handle)(nil)

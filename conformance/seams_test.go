@@ -153,6 +153,8 @@ func (l *flawedLocker) enter(ctx context.Context, take func(context.Context, str
 	switch {
 	case l.flaw == "ignores bad options" && (errors.Is(err, lock.ErrInvalid) || errors.Is(err, lock.ErrNoToken)):
 		return take(ctx, name)
+	case l.flaw == "ignores Detachable" && errors.Is(err, lock.ErrUnsupported):
+		return take(ctx, name)
 	case l.flaw == "ties the hold to Acquire's ctx" && err == nil:
 		context.AfterFunc(ctx, func() { _ = h.Release(context.Background()) })
 	}

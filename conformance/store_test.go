@@ -38,6 +38,9 @@ type store struct {
 	paused  chan struct{}          // closed by Resume
 	conns   map[net.Conn]bool
 	listen  net.Listener
+
+	records  map[string]int64
+	recorded time.Time // when one was last written
 }
 
 type storeEntry struct {
@@ -47,6 +50,7 @@ type storeEntry struct {
 	ttl       time.Duration
 	others    int
 	slot      int
+	revoked   bool
 }
 
 // question is a line from a client, answerLine one from the server.
@@ -57,20 +61,23 @@ type question struct {
 	TTL, Keep     time.Duration
 	Wait          bool
 	Others        int
+	Record        int64
 }
 
 type answerLine struct {
-	Outcome string // granted, held, ok, lost, denied
+	Outcome string // granted, held, ok, lost, revoked, denied
 	Owner   string
 	Token   int64
 	Slot    int
 	Left    time.Duration
+	Record  int64
+	Entries []listedEntry
 }
 
 func startStore(flaw string) (*conformance.Server, error) {
 	s := &store{
 		flaw: flaw, addr: "127.0.0.1:0", entries: make(map[string][]*storeEntry), next: make(map[string]*storeEntry), voids: make(map[string]bool), users: make(map[string]string),
-		queues: make(map[string][]string), conns: make(map[net.Conn]bool), waited: make(map[string]bool),
+		queues: make(map[string][]string), conns: make(map[net.Conn]bool), waited: make(map[string]bool), records: make(map[string]int64),
 	}
 	if err := s.start(); err != nil {
 		return nil, err
@@ -121,6 +128,8 @@ func (s *store) kill() error {
 	switch s.flaw {
 	case "forgets locks in a crash":
 		clear(s.entries)
+	case "forgets records in a crash":
+		clear(s.records)
 	case "forgets tokens in a crash":
 		s.last = 0
 	}
@@ -301,6 +310,12 @@ func (s *store) answer(q question) answerLine {
 			}
 			return answerLine{Outcome: "lost"}
 		}
+		if e.revoked {
+			return answerLine{Outcome: "revoked"}
+		}
+		if s.flaw == "shortens a lock in a renewal" {
+			e.until = time.Now()
+		}
 		if s.flaw == "renewal keeps the first TTL" {
 			q.TTL = e.ttl
 		}
@@ -325,6 +340,14 @@ func (s *store) answer(q question) answerLine {
 		if s.flaw != "release frees nothing" {
 			s.remove(key, q.ID)
 		}
+		if s.flaw == "removes the record with the lock" {
+			delete(s.records, key)
+		}
+	default:
+		if !ours {
+			e = nil
+		}
+		return s.answerForJobs(q, key, e)
 	}
 	return answerLine{Outcome: "ok"}
 }

@@ -23,6 +23,7 @@ type storeClient struct {
 func openStore(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	flaw := u.Str("flaw", "")
 	pooled := u.Str("pool", "") != ""
+	jobs, prefix := u.Str("jobs", "") != "", u.Str("prefix", "")
 	if len(u.Hosts) != 1 || u.Path != "" {
 		u.Mistake("want teststore://user:password@host:port")
 	}
@@ -37,6 +38,9 @@ func openStore(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	}
 	if _, err := b.ask(ctx, question{Op: "ping"}); err != nil {
 		return nil, errors.Join(err, b.Close())
+	}
+	if jobs {
+		return &jobClient{b, flaw, prefix}, nil
 	}
 	return flawed(b, flaw), nil
 }
@@ -109,6 +113,8 @@ func (b *storeClient) Do(ctx context.Context, claims []*driver.Claim) {
 		c.Answer = driver.Answer{State: driver.Gone, Err: fmt.Errorf("%w: the request came after its release", driver.ErrUnavailable)}
 	case a.Outcome == "lost":
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
+	case a.Outcome == "revoked":
+		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrRevoked}
 	case c.Op == driver.Free && c.Keep == 0:
 		c.Answer = driver.Answer{State: driver.Gone}
 	default:

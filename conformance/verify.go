@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -109,6 +110,7 @@ type runner struct {
 	server  *Server
 	promise lock.Guarantees
 	silent  bool          // the store is no driver.Inspector
+	wrapped bool          // the Locker is a wrapper that does not lead to the store
 	slots   chan struct{} // for the checks that run together
 	prefix  string        // of all lock names of this run
 	serial  atomic.Int64  // of the last name
@@ -158,11 +160,25 @@ func (r *runner) start(ctx context.Context) error {
 	r.promise = l.Guarantees()
 	_, err = lock.Inspect(ctx, l, r.prefix)
 	r.silent = errors.Is(err, lock.ErrUnsupported)
+	r.wrapped = hidesStore(l)
 	r.stalls.start()
 	if err := l.Close(); err != nil {
 		return errors.Join(fmt.Errorf("conformance: closing the first client: %w", err), r.stop())
 	}
 	return nil
+}
+
+// hidesStore reports whether the innermost Locker that l leads to is not one of package lock.
+func hidesStore(l lock.Locker) bool {
+	for {
+		wrapper, ok := l.(interface{ Unwrap() lock.Locker })
+		if !ok {
+			break
+		}
+		l = wrapper.Unwrap()
+	}
+	t := reflect.TypeOf(l)
+	return t.Kind() != reflect.Pointer || t.Elem().PkgPath() != reflect.TypeFor[lock.Handle]().PkgPath()
 }
 
 func (r *runner) stop() error {
@@ -196,6 +212,10 @@ func (r *runner) without(ability string) string {
 	case needInspect:
 		if r.silent {
 			return "the store is no driver.Inspector"
+		}
+	case needUnwrap:
+		if r.wrapped {
+			return "the Locker is a wrapper without a method Unwrap"
 		}
 	case needMaintenance:
 		if !r.subject.Maintenance {
