@@ -61,6 +61,8 @@ func (h *Handle) detach(ctx context.Context, d time.Duration) error {
 	if err := (&settings{ttl: d, grace: h.grace}).check(&h.l.traits); err != nil {
 		return err
 	}
+	ctx, cancel := outlastDetach(ctx)
+	defer cancel()
 	f, a, err := h.beginDetach()
 	if err != nil {
 		return err
@@ -77,6 +79,22 @@ func (h *Handle) detach(ctx context.Context, d time.Duration) error {
 		_ = h.Release(ctx) // waits for the resume lock, so that the ticket can be used at once
 	}
 	return err
+}
+
+// outlastDetach returns ctx, unless Detach itself ends that: it may come from the Handle, as
+// in a function of Do.
+func outlastDetach(ctx context.Context) (context.Context, context.CancelFunc) {
+	lasting, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		if cause := context.Cause(ctx); !errors.Is(cause, errDetached) && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			cancel(cause)
+		}
+	})
+	if end, ok := ctx.Deadline(); ok {
+		limited, release := context.WithDeadline(lasting, end)
+		return limited, func() { stop(); release(); cancel(nil) }
+	}
+	return lasting, func() { stop(); cancel(nil) }
 }
 
 // beginDetach ends the Handle, and returns an attempt of its cleanup that counts as under way.
@@ -105,7 +123,7 @@ func (h *Handle) sendDetach(ctx context.Context, d time.Duration, trust driver.I
 		if !errors.Is(err, ErrUnavailable) || h.l.isOver(ctx) || trust.Reached(driver.Now()) {
 			return err
 		}
-		h.l.sleep(ctx, pause.Next())
+		h.l.sleep(ctx, pause.Next()) // if ctx ends, the next attempt says so
 	}
 }
 
