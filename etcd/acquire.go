@@ -196,5 +196,6 @@ func (p *claimState) grant(c *driver.Claim) {
 	if p.lock.outdated.Load() { // a shorter grant is renewed, and so moved, before Acquire returns
 		c.Left = p.ttl - time.Millisecond
 	}
+	p.lateAtGrant = p.hasInFlight()
 	p.endWait(true)
 }

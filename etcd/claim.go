@@ -21,8 +21,8 @@ import (
 // its key is attached to the lock's lease. Until then the key is attached to a lease that
 // ends soon, so that a waiter that died blocks nobody for long.
 //
-// After a grant only a release or Detach changes it. Renewals read its key, revision and
-// record at the same time.
+// After a grant only a release changes it, apart from the atomic fields. Renewals and Detach
+// read its key, revision and record at the same time.
 type claimState struct {
 	queue, key string // every key of the queue begins with queue
 	id         string // the claim's, if key has another
@@ -51,8 +51,9 @@ type claimState struct {
 	unread    bool          // such a request may have been carried out, and nobody read its answer
 	keepAlive *keepAlive    // the last keep-alive of the lock's lease before the last request was sent
 
-	detached atomic.Bool  // Detach has begun, or it was resumed: see detach.go
-	ownLease atomic.Int64 // the lease of its own that the key had last; 0 if none
+	lateAtGrant bool         // late was not empty when it got the lock
+	detached    atomic.Bool  // Detach has begun, or it was resumed: see detach.go
+	ownLease    atomic.Int64 // the lease of its own that the key had last; 0 if none
 }
 
 func (st *store) newClaimState(c *driver.Claim, l *lease) *claimState {
@@ -87,10 +88,14 @@ func (p *claimState) isExpired() bool {
 func (p *claimState) leave() {
 	p.left.Do(func() {
 		p.endWait(false)
-		for _, l := range p.leases() {
-			l.pool.Leave(l)
-		}
+		p.leaveLeases()
 	})
+}
+
+func (p *claimState) leaveLeases() {
+	for _, l := range p.leases() {
+		l.pool.Leave(l)
+	}
 }
 
 func (p *claimState) leases() []*lease {

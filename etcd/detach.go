@@ -24,17 +24,20 @@ var _ driver.Detacher = (*store)(nil)
 // Namespace implements [driver.Detacher].
 func (st *store) Namespace() string { return st.prefix }
 
-// Detach implements [driver.Detacher].
+// Detach implements [driver.Detacher]. If ctx ends, a Free may run at the same time.
 func (st *store) Detach(ctx context.Context, c *driver.Claim) {
 	p := c.Data.(*claimState)
 	p.detached.Store(true)
-	// No Free follows in this process. A late Take would create the key again after its release.
-	if st.fenceInFlight(ctx, []*driver.Claim{{Op: driver.Free, Data: p}}); len(p.late) > 0 {
-		c.Answer = driver.Answer{Err: errInFlight}
-		return
+	if p.lateAtGrant { // such a request could create the key again after another process has freed it
+		for _, l := range p.leases() {
+			if err := st.bumpEpoch(ctx, l); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+				c.Answer = driver.Answer{Err: classifyError(err)}
+				return
+			}
+		}
 	}
 	if c.Answer = st.prolong(ctx, c, false); c.State == driver.Granted {
-		p.leave()
+		p.left.Do(p.leaveLeases)
 	}
 }
 

@@ -202,12 +202,23 @@ func TestDetach_OneServer(t *testing.T) {
 		unanswered.open.Add(1)
 		late := (&claimState{queue: p.queue, key: p.key, lock: p.lock}).acquireTxn(st, unanswered, false)
 		p.late = append(p.late, unanswered)
+		must(t, c.Take(ctx))
 		must(t, resume(t, other, detach(t, st, c, time.Hour), longTTL).Free(ctx))
 		_, err := st.txn(ctx, new(hedgeState), late)
 		must(t, err)
 		if left := keysUnder(t, admin, p.queue); len(left) > 0 {
 			t.Errorf("the late request left %q", left)
 		}
+	})
+
+	t.Run("FreedMeanwhile", func(t *testing.T) {
+		st, once := before(t, puts)
+		c, freed := take(t, st, "freed"), make(chan error, 1)
+		once(func() { freed <- c.Free(ctx) })
+		if a := tryDetach(ctx, st, c, time.Hour); a.State != driver.Gone || <-freed != nil {
+			t.Errorf("Detach: %+v, want Gone", a)
+		}
+		take(t, other, "freed")
 	})
 
 	t.Run("ReusedKey", func(t *testing.T) {

@@ -19,9 +19,6 @@ var errUnsettled = fmt.Errorf("%w: too many retries: the lease or the queue kept
 // errChanged means that a key or the raft term changed between two requests.
 var errChanged = errors.New("the key changed")
 
-// errInFlight means that an unanswered request to take a lock could not be made void.
-var errInFlight = fmt.Errorf("%w: an earlier request for the lock may still arrive", driver.ErrUnavailable)
-
 // advice explains errors that retrying does not solve, and ErrNoSpace, which somebody must
 // solve. The servers refuse such a request before they carry out any of it, except for
 // ErrNoSpace: see handleError.

@@ -71,9 +71,13 @@ func TestWatch_EachKindOfChange(t *testing.T) {
 	must(t, second.Take(ctx))
 	await("the waiter takes its turn", second.ID, false, false)
 
-	proxy.Cut()
 	must(t, st.Revoke(ctx, driver.Entry{Name: "n", ID: second.ID}))
-	await("Break during a reconnect", second.ID, false, true)
+	await("Break", second.ID, false, true)
+
+	proxy.Cut()
+	must(t, second.Free(ctx))
+	third := taken(t, st, "n")
+	await("a new holder during a reconnect", third.ID, false, false)
 	stop()
 	within(t, waitLimit, "no watch is left on a queue", func() bool { return watches(t, z) == 0 })
 
