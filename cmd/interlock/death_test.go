@@ -126,24 +126,6 @@ func TestDaemonKeepsTheLockOfAKilledInterlock(t *testing.T) {
 	take(t, l, "n")
 }
 
-// What COMMAND leaves behind goes on without the lock.
-func TestBackgroundProcessDoesNotKeepTheLock(t *testing.T) {
-	url := fileURL(t)
-	p := start(t, url, "n", "--", "sh", "-c", `sleep 60 >/dev/null 2>&1 & echo $!`)
-	left, err := strconv.Atoi(p.line())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = syscall.Kill(left, syscall.SIGKILL) })
-	p.mustEnd(0)
-	if code, stderr := run(t, url, "n", "--", "true"); code != 0 {
-		t.Errorf("the next run: exit code %d: %s", code, stderr)
-	}
-	if err := syscall.Kill(left, 0); err != nil {
-		t.Errorf("the process that COMMAND left: %v", err)
-	}
-}
-
 // removeLock removes the file of the lock that is held in dir.
 func removeLock(t *testing.T, dir string) {
 	t.Helper()

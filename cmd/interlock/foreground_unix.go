@@ -29,12 +29,15 @@ func openTerminal() terminal {
 func (t *terminal) exists() bool { return t.fd >= 0 }
 
 // ours reports whether interlock's group is in the foreground.
-func (t *terminal) ours() bool {
+func (t *terminal) ours() bool { return t.belongsTo(unix.Getpgrp()) }
+
+// belongsTo reports whether a group is in the foreground.
+func (t *terminal) belongsTo(group int) bool {
 	if !t.exists() {
 		return false
 	}
-	group, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
-	return err == nil && group == unix.Getpgrp()
+	foreground, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
+	return err == nil && foreground == group
 }
 
 // give puts a group in the foreground.

@@ -46,12 +46,25 @@ type guard struct {
 	stop     syscall.Signal // the last request to end; 0 for none
 	signaled []int          // the other process groups that have got it
 	exit     *guardEvent    // how COMMAND ended; nil while it runs
+
+	terminal  terminal
+	requests  []syscall.Signal // the kinds of request to end that the job has got
+	askedAt   time.Time        // of the first SIGINT or SIGTERM
+	stoppedAt time.Time        // when COMMAND was stopped, unless a shell learns of it
+	exitedAt  time.Time
+	cleanup   wait          // waitDraining or waitTerminating, once that is decided
+	cleanupAt time.Duration // with waitTerminating: the time for SIGKILL
+	announced wait
 }
 
 // descendant is a process below this one.
 type descendant struct {
 	pid, group int
 	child      bool // of this process, by birth or adoption
+	name       string
+	state      byte // as ps shows it
+	daemon     bool // it is in another session
+	background bool // it ignores SIGINT and SIGQUIT, as what a script starts with & does
 }
 
 // killTimeout is how long processes may take to exit after SIGKILL.
@@ -90,6 +103,7 @@ func (g *guard) run(control *os.File, argv []string) int {
 	runtime.LockOSThread()
 	swallow()
 	adoptOrphans()
+	g.terminal = openTerminal()
 	changed := make(chan os.Signal, 1)
 	signal.Notify(changed, syscall.SIGCHLD)
 
@@ -135,7 +149,10 @@ func (g *guard) run(control *os.File, argv []string) int {
 			return 0
 		}
 		pause := g.act()
-		if g.exit != nil && (!children || !g.killed.IsZero()) {
+		if w := g.waitsFor(); w != g.announced {
+			g.announce(w)
+		}
+		if g.exit != nil && (!children || !g.killed.IsZero() || time.Since(g.exitedAt) < 2*settleTime) {
 			pause = min(pause, 10*time.Millisecond) // only children send SIGCHLD
 		}
 		select {
@@ -146,6 +163,8 @@ func (g *guard) run(control *os.File, argv []string) int {
 				g.kill()
 			case o.Signal != 0:
 				g.forward(syscall.Signal(o.Signal))
+			case o.Remind:
+				g.announce(g.waitsFor())
 			default:
 				g.deadline = o.Deadline
 				if o.End {
@@ -167,40 +186,24 @@ func (g *guard) reap() bool {
 		case err != nil || pid == 0:
 			return err == nil
 		case pid != g.pid || g.exit != nil: // an adopted process
-		case s.Stopped():
-			g.report(guardEvent{Stopped: int(s.StopSignal())})
+			if g.exit != nil && s.StopSignal() == syscall.SIGTSTP {
+				g.send(syscall.SIGCONT) // no shell would learn of this Ctrl-Z
+			}
 		case s.Signaled():
-			g.exit = &guardEvent{Ended: true, Signal: int(s.Signal())}
+			g.exited(guardEvent{Ended: true, Signal: int(s.Signal())})
+		case s.Exited():
+			g.exited(guardEvent{Ended: true, Code: s.ExitStatus()})
 		default:
-			g.exit = &guardEvent{Ended: true, Code: s.ExitStatus()}
+			stop := syscall.SIGSTOP // on macOS and the BSDs, Stopped is false for it
+			if s.Stopped() {
+				stop = s.StopSignal()
+			}
+			if stop == syscall.SIGSTOP || !g.terminal.exists() {
+				g.stoppedAt = time.Now()
+			}
+			g.report(guardEvent{Stopped: int(stop)})
 		}
 	}
-}
-
-// drained reports whether the lock may be freed, now that COMMAND has exited. What a
-// COMMAND leaves behind when it exits by itself is a daemon. What it leaves after a signal
-// is unfinished work.
-func (g *guard) drained(children bool) bool {
-	// A terminal or systemd signals COMMAND directly, and a shell may turn that into a code.
-	if s := syscall.Signal(max(g.exit.Signal, g.exit.Code-exitSignal)); g.stop == 0 && ends(s) {
-		g.stop = s
-	}
-	if g.stop == 0 && g.exit.Signal == 0 && !g.told {
-		return true
-	}
-	if g.group != 0 && isEmpty(g.group) {
-		g.group = 0
-		g.report(guardEvent{GroupEnded: true})
-	}
-	switch {
-	case !children && g.group == 0:
-		return true
-	case !g.killed.IsZero():
-		g.exit.Survivors = time.Since(g.killed) > killTimeout
-	case g.stop != 0:
-		g.stopOtherGroups(true)
-	}
-	return g.exit.Survivors
 }
 
 // act sends the signals that are due, and returns after what time to call it again. That
@@ -230,6 +233,10 @@ func (g *guard) act() time.Duration {
 	case due(g.deadline, g.grace):
 		g.tell()
 	}
+	if due(g.cleanupAt, 0) { // unlike kill, this never gives up the lock
+		g.send(syscall.SIGKILL)
+		killDescendants()
+	}
 	return pause
 }
 
@@ -237,7 +244,8 @@ func (g *guard) act() time.Duration {
 // only once their parent has exited, since a supervisor stops its workers itself.
 func (g *guard) forward(s syscall.Signal) {
 	if ends(s) {
-		g.stop, g.signaled = s, nil
+		g.request(s)
+		defer g.send(syscall.SIGCONT) // a stopped process would not get it
 	}
 	if s != syscall.SIGTSTP || g.exit == nil { // no shell would learn of the stop
 		g.send(s)
@@ -251,22 +259,25 @@ func (g *guard) tell() {
 	}
 	g.told = true
 	g.forward(syscall.SIGTERM)
-	g.send(syscall.SIGCONT) // a stopped process would not get SIGTERM
 	g.stopOtherGroups(false)
 }
 
 // stopOtherGroups sends g.stop once to each process group that the job has created.
 func (g *guard) stopOtherGroups(orphansOnly bool) {
-	parent, _ := unix.Getpgid(os.Getppid())
-	known := []int{g.group, os.Getpid(), parent}
 	for _, d := range descendants() {
-		if d.group <= 1 || orphansOnly && !d.child || slices.Contains(known, d.group) || slices.Contains(g.signaled, d.group) {
+		if !isJobGroup(d.group) || d.group == g.group || orphansOnly && !d.child || slices.Contains(g.signaled, d.group) {
 			continue
 		}
 		g.signaled = append(g.signaled, d.group)
 		_ = syscall.Kill(-d.group, g.stop) // it may have ended
 		_ = syscall.Kill(-d.group, syscall.SIGCONT)
 	}
+}
+
+// isJobGroup reports whether the group of a descendant may be signaled as a whole.
+func isJobGroup(group int) bool {
+	parent, _ := unix.Getpgid(os.Getppid())
+	return group > 1 && group != os.Getpid() && group != parent
 }
 
 func (g *guard) kill() {

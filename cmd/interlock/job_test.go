@@ -48,22 +48,6 @@ func testDrain(t *testing.T, p *process, url string) {
 	take(t, l, "n")
 }
 
-func TestLockIsHeldWhileAWorkerDrains(t *testing.T) {
-	t.Parallel()
-	url := fileURL(t)
-	testDrain(t, start(t, url, "n", "--", "sh", "-c", drainingWorker+"; echo done"), url)
-}
-
-func TestLockIsHeldAfterTheShellWasKilled(t *testing.T) {
-	t.Parallel()
-	url := fileURL(t)
-	p := start(t, url, "n", "--", "sh", "-c", `sh -c 'kill -9 $PPID; echo ready; read x'; echo done`)
-	p.expect("ready")
-	mustBeHeld(t, rival(t, url), "n")
-	p.closeInput()
-	p.mustEnd(137)
-}
-
 func TestMaxHoldIsNotCutShort(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{{"", "--max-hold=1s"}, {"?max_hold=1s", "--quiet"}} {

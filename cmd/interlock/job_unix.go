@@ -23,22 +23,24 @@ import (
 // supervisor is a running job: interlock's side of the connection to the guard.
 type supervisor struct {
 	*job
-	guard    *exec.Cmd
-	control  *os.File        // to the guard
-	events   chan guardEvent // closed when the guard has ended
-	group    int             // COMMAND's process group; 0 before it was started
-	terminal terminal
-	sent     time.Time // the last deadline that was sent to the guard
-	lost     bool      // the lock was lost before COMMAND's end was known
-	asked    bool      // somebody wants interlock to end
-	signaled bool      // or may want that
+	guard       *exec.Cmd
+	control     *os.File        // to the guard
+	events      chan guardEvent // closed when the guard has ended
+	group       int             // COMMAND's process group; 0 before it was started
+	terminal    terminal
+	sent        time.Time // the last deadline that was sent to the guard
+	lost        bool      // the lock was lost before COMMAND's end was known
+	asked       bool      // somebody wants interlock to end
+	signaled    bool      // or may want that
+	hadTerminal bool      // COMMAND's group was in the foreground when it ended
+	notices     notices
 
 	inherited []descendant // started by the program that exec'ed interlock: no part of the job
 }
 
 func (j *job) run() ending {
 	adoptOrphans() // in case the guard is killed
-	w := &supervisor{job: j, terminal: openTerminal(), inherited: descendants()}
+	w := &supervisor{job: j, terminal: openTerminal(), notices: notices{job: j}, inherited: descendants()}
 	if os.Getpid() == 1 || len(w.inherited) > 0 {
 		defer reapOrphans()()
 	}
@@ -61,10 +63,15 @@ func (j *job) run() ending {
 			case n.Stopped != 0:
 				w.stopped(syscall.Signal(n.Stopped))
 			case n.GroupEnded:
-				w.group = 0
+				w.group, w.hadTerminal = 0, w.terminal.given != 0
+				w.terminal.takeBack() // so that Ctrl-C reaches the job's other groups
+			case n.Wait != "":
+				w.notices.waiting(n)
 			case n.Ended:
 				return w.ended(n)
 			}
+		case <-w.notices.remind:
+			w.tell(guardCommand{Remind: true})
 		case <-j.renewed:
 			w.sendDeadline()
 		case <-lost:
@@ -313,8 +320,9 @@ func (w *supervisor) ended(n guardEvent) ending {
 	}
 	if n.Signal != 0 {
 		e.code = exitSignal + n.Signal
-		e.interrupted = syscall.Signal(n.Signal) == syscall.SIGINT && w.terminal.given != 0
+		e.interrupted = syscall.Signal(n.Signal) == syscall.SIGINT && (w.hadTerminal || w.terminal.given != 0)
 	}
+	w.notices.ended(n)
 	return e
 }
 

@@ -41,7 +41,10 @@ func descendants(skip ...descendant) []descendant {
 	var all []descendant
 	for queue := children[self.pid]; len(queue) > 0; queue = queue[1:] {
 		p := queue[0]
-		d := descendant{pid: p.pid, group: p.group, child: p.parent == self.pid}
+		d := descendant{
+			pid: p.pid, group: p.group, child: p.parent == self.pid, name: p.name, state: p.state,
+			daemon: p.session != self.session, background: p.ignored&keyboardSignals == keyboardSignals,
+		}
 		if level > 0 || self.pid != os.Getpid() { // /proc has the numbers of an outer PID namespace
 			pids, groups := namespaceIDs(p.pid, "NSpid"), namespaceIDs(p.pid, "NSpgid")
 			if level < 0 || level >= min(len(pids), len(groups)) {
@@ -56,9 +59,16 @@ func descendants(skip ...descendant) []descendant {
 	return all
 }
 
-type procStat struct{ pid, parent, group int }
+type procStat struct {
+	pid, parent, group, session int
+	name                        string
+	state                       byte
+	ignored                     uint64 // a bit for each signal
+}
 
-// readStat parses "pid (name) state ppid pgrp …", where name may contain any byte.
+const keyboardSignals = 1<<(unix.SIGINT-1) | 1<<(unix.SIGQUIT-1)
+
+// readStat parses "pid (name) state ppid pgrp session …", where name may contain any byte.
 func readStat(pid string) (p procStat, ok bool) {
 	text, err := os.ReadFile("/proc/" + pid + "/stat")
 	from, to := bytes.IndexByte(text, '('), bytes.LastIndexByte(text, ')')
@@ -66,8 +76,15 @@ func readStat(pid string) (p procStat, ok bool) {
 		return p, false
 	}
 	var state string
-	_, err = fmt.Sscan(string(text[:from])+string(text[to+1:]), &p.pid, &state, &p.parent, &p.group)
-	return p, err == nil
+	rest := string(text[to+1:])
+	if _, err = fmt.Sscan(string(text[:from])+rest, &p.pid, &state, &p.parent, &p.group, &p.session); err != nil {
+		return p, false
+	}
+	p.name, p.state = string(text[from+1:to]), state[0]
+	if fields := strings.Fields(rest); len(fields) > 30 {
+		p.ignored, _ = strconv.ParseUint(fields[30], 10, 64) // sigignore in proc(5)
+	}
+	return p, true
 }
 
 // namespaceIDs returns an ID of a process in each of its PID namespaces, outermost first.

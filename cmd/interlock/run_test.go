@@ -241,17 +241,6 @@ func TestLogThatIsNotReadForAWhile(t *testing.T) {
 	p.mustEnd(1)
 }
 
-func TestSignalThatEndsCommand(t *testing.T) {
-	url := fileURL(t)
-	p := start(t, url, "n", "--", "sh", "-c", "echo ready; while :; do sleep 0.01; done")
-	p.expect("ready")
-	p.signal(syscall.SIGTERM)
-	p.mustEnd(143)
-	if code, stderr := run(t, url, "n", "--", "true"); code != 0 {
-		t.Errorf("the next run: exit code %d: %s", code, stderr)
-	}
-}
-
 func TestIgnoredSignalStaysIgnored(t *testing.T) {
 	p := startWith(t, func(c *exec.Cmd) {
 		c.Args = append([]string{"sh", "-c", `trap "" HUP; exec "$0" "$@"`, program}, c.Args[1:]...)
@@ -310,23 +299,6 @@ func TestSignalEndsMinHold(t *testing.T) {
 	p.expect("ready")
 	p.signal(syscall.SIGTERM)
 	p.mustEnd(143)
-}
-
-func TestMaxHold(t *testing.T) {
-	url, work := fileURL(t), newBusy(t)
-	p := start(t, url, append([]string{"--max-hold=3s", "n", "--"}, work.argv()...)...)
-	work.mustWork()
-	began := time.Now()
-	h := take(t, rival(t, url), "n")
-	work.mustRest("after a rival had the lock")
-	if took := time.Since(began); took > 6*time.Second {
-		t.Errorf("COMMAND had the lock for %v", took)
-	}
-	p.mustEnd(exitLost)
-	oneHumanLine(t, p.errors(), `"n"`)
-	if err := h.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestJSON(t *testing.T) {

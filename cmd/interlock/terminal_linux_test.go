@@ -29,7 +29,8 @@ type shell struct {
 	seen string // what the terminal showed and was not yet expected
 }
 
-func newShell(t *testing.T) *shell {
+// openPTY returns the two ends of a new terminal.
+func openPTY(t *testing.T) (master, slave *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -47,10 +48,16 @@ func newShell(t *testing.T) *shell {
 	}); cerr != nil || err != nil {
 		t.Fatal(cerr, err)
 	}
-	slave, err := os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|unix.O_NOCTTY, 0)
+	slave, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return master, slave
+}
+
+func newShell(t *testing.T) *shell {
+	t.Helper()
+	master, slave := openPTY(t)
 	cmd := exec.Command("sh", "-i")
 	cmd.Env = append(os.Environ(), "PS1="+prompt, "ENV=")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave

@@ -12,7 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
-var update = flag.Bool("update", false, "write the recorded session into docs/operating.md")
+var update = flag.Bool("update", false, "write what the tests generate into the pages")
 
 // record returns what the terminal shows up to the text, and with it.
 func (s *shell) record(until string) string {
