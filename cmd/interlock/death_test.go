@@ -199,7 +199,7 @@ func TestCommandOfAnotherUser(t *testing.T) {
 	time.Sleep(takenGrace + 2*time.Second)
 	p.closeInput()
 	p.mustEnd(exitLost)
-	if text := p.errors(); !strings.Contains(text, "another user") {
+	if text := p.errors(); !strings.Contains(text, "another user") || !strings.Contains(text, "kill -s KILL -- -") {
 		t.Errorf("interlock said: %s", text)
 	}
 }

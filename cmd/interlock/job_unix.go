@@ -244,7 +244,8 @@ func (w *supervisor) killGroup() {
 		if !errors.Is(syscall.Kill(-w.group, 0), syscall.EPERM) {
 			return
 		}
-		w.report.fail("os", "command is still running without the lock: no permission to kill another user's process; run interlock as that user")
+		w.report.fail("os", fmt.Sprintf("command is still running without the lock: no permission to kill another user's process; "+
+			"run interlock as that user, who can end it with: kill -s KILL -- -%d", w.group))
 	}
 }
 
