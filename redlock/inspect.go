@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"sync"
@@ -47,11 +48,26 @@ func (b *ballot) holders(quorum int) (all []driver.Entry) {
 }
 
 // Inspect implements [driver.Inspector]. It returns the waiters of the server that has
-// most.
+// most. It does not call a lock free that may be held with servers that do not answer.
 func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	all, undecided, err := s.inspect(ctx, name)
+	if err != nil || undecided == nil {
+		return all, err
+	}
+	all, still, err := s.inspect(ctx, name) // they may have been in the middle of a Take or a Free
+	if slices.ContainsFunc(still, func(id string) bool { return slices.Contains(undecided, id) }) {
+		return nil, fmt.Errorf("%w: a claim has the lock on some servers, and those that could complete its majority do not answer", driver.ErrUnavailable)
+	}
+	return all, err
+}
+
+// inspect asks the servers once. If nobody has a majority, undecided has the IDs of the claims
+// that may have one with the servers that did not answer.
+func (s *store) inspect(ctx context.Context, name string) (entries []driver.Entry, undecided []string, err error) {
 	var b ballot
 	var waiting []driver.Entry
-	err := s.askMajority(ctx, func(ctx context.Context, n *node) error {
+	silent := len(s.nodes)
+	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
 		all, err := s.keyspace.Inspect(ctx, n.client, name)
 		for len(all) > 0 && !all[0].Waits {
 			b.add(all[0])
@@ -62,15 +78,23 @@ func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error
 		if len(all) > len(waiting) {
 			waiting = all
 		}
+		if err == nil {
+			silent--
+		}
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	holders := b.holders(s.quorum)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return append(holders, waiting...), nil
+	for id, votes := range b.votes {
+		if holders == nil && len(votes)+silent >= s.quorum {
+			undecided = append(undecided, id)
+		}
+	}
+	return append(holders, waiting...), undecided, nil
 }
 
 // List implements [driver.Inspector].

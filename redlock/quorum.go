@@ -38,7 +38,8 @@ func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func()
 }
 
 // askAll calls ask for all servers at once, and returns the error of each. Once a majority has
-// succeeded, the others get as long again and a second. A call may outlast askAll.
+// succeeded, the others get as long again and a second, but at most half the time that ctx has
+// left. A call may outlast askAll.
 func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) error) []error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -60,7 +61,11 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 				succeeded++
 			}
 			if succeeded == s.quorum && enough == nil {
-				enough = time.After(time.Since(began) + max(time.Second, s.o.NodeTimeout))
+				wait := time.Since(began) + max(time.Second, s.o.NodeTimeout)
+				if deadline, ok := ctx.Deadline(); ok {
+					wait = min(wait, time.Until(deadline)/2)
+				}
+				enough = time.After(wait)
 			}
 		case <-enough:
 			return errs

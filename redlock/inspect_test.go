@@ -1,0 +1,26 @@
+package redlock
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/testserver"
+)
+
+func TestInspect_HolderLosesAServerOfItsBareMajority(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{})
+	ctx, s := t.Context(), reopen(t, ss.addrs(), "quarantine=off")
+	must(t, expect.NewClaim(s, "n").Take(ctx))
+	awaitEverywhere(t, ss)
+	must(t, admin(t, ss[0].Addr()).Del(ctx, lockKey).Err())
+	must(t, ss[1].Kill())
+	if all, err := s.Inspect(ctx, "n"); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("a lock that may be held: %+v, %v", all, err)
+	}
+	if all, err := s.Inspect(ctx, "other"); len(all) > 0 || err != nil {
+		t.Errorf("a free lock: %+v, %v", all, err)
+	}
+}
