@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
+	"fmt"
+	"os"
+	"os/signal"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,81 +17,91 @@ import (
 	"github.com/interlock-go/lock/internal/base/backoff"
 )
 
-// options returns the settings of the Locker.
-func (o *runOptions) options(r *reporter, renewed chan<- struct{}) []lock.SetupOption {
-	opts := []lock.SetupOption{lock.Observe(func(_ context.Context, e lock.Event) {
-		if e.Kind == lock.EventRenew {
-			select {
-			case renewed <- struct{}{}:
-			default:
-			}
-		}
-	}), lock.Logger(r.logger())}
-	if o.ttl > 0 {
-		opts = append(opts, lock.TTL(o.ttl))
+// lockOptions are the flags of all commands that hold a lock.
+type lockOptions struct {
+	url          string
+	wait         waitFlag
+	owner        string
+	json         bool
+	quiet        bool
+	conflictCode int
+
+	ignoreMinHold bool      // of the URL
+	deadline      time.Time // of --wait
+}
+
+func (o *lockOptions) checkConflictCode() error {
+	if o.conflictCode < 0 || o.conflictCode > 255 {
+		return fmt.Errorf("--conflict-exit-code must be between 0 and 255, got %d", o.conflictCode)
 	}
-	if o.minHold > 0 {
-		opts = append(opts, lock.MinHold(o.minHold))
-	}
-	if o.maxHold > 0 {
-		// The job enforces the limit, and needs the lock while COMMAND shuts down. The
-		// Locker's limit matters only for a COMMAND that cannot be killed.
-		const shutdown = 2 * maxKillGrace
-		opts = append(opts, lock.MaxHold(min(o.maxHold, math.MaxInt64-shutdown)+shutdown))
-	}
-	if o.owner != "" {
-		opts = append(opts, lock.Owner(o.owner))
-	}
-	return opts
+	return nil
+}
+
+// begin starts the time of --wait, and the log.
+func (o *lockOptions) begin() (r *reporter, endLog func()) {
+	o.deadline = time.Now().Add(o.wait.d)
+	// If nobody reads the output any more, interlock must not die while it has a lock.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	r = newReporter(o.json, o.quiet)
+	return r, r.logInBackground()
 }
 
 // attemptTimeout limits opening a store, and each request. It leaves time for several DNS
 // look-ups, which take 5 s each if the first nameserver is down.
 const attemptTimeout = 30 * time.Second
 
-// acquire opens the store and takes the lock. However short --wait is, it makes one
-// complete attempt.
-func (o *runOptions) acquire(ctx context.Context, r *reporter, name string, opts []lock.SetupOption) (lock.Locker, *lock.Handle, error) {
-	deadline := time.Now().Add(o.wait.d)
-	locker, err := o.open(ctx, r, deadline, opts)
-	if err == nil && o.skipIfDone > 0 {
-		err = o.marker(locker, name).validate()
-	}
-	if err != nil {
-		return locker, nil, err
-	}
-	var own []lock.Option
-	if o.slots != 1 {
-		own = append(own, lock.Slots(o.slots))
-	} else if locker.Guarantees().Fencing > lock.FencingNone {
+// takeFunc takes a lock, with one attempt unless wait is true.
+type takeFunc func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error)
+
+// takeNamed returns the takeFunc of the lock name. An exclusive one gets a token if it can.
+func takeNamed(l lock.Locker, name string, slots int, own ...lock.Option) takeFunc {
+	if slots != 1 {
+		own = append(own, lock.Slots(slots))
+	} else if l.Guarantees().Fencing > lock.FencingNone {
 		own = append(own, lock.WithToken())
 	}
+	return func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error) {
+		if wait {
+			return l.Acquire(ctx, name, append(opts, own...)...)
+		}
+		return l.TryAcquire(ctx, name, append(opts, own...)...)
+	}
+}
+
+// acquire takes the lock name. However short --wait is, it makes one complete attempt.
+func (o *lockOptions) acquire(ctx context.Context, r *reporter, l lock.Locker, name string, take takeFunc) (*lock.Handle, error) {
 	why := slowStore
 	if o.wait.set {
-		why = lockReason(locker, name)
+		why = lockReason(l, name)
 	}
 	defer r.await(plainText(name), why)()
 	// A wait that ends before the store's first reply looks like an outage, so try first.
 	var first error
-	if !o.wait.forever && time.Until(deadline) < shortWait {
+	if !o.wait.forever && time.Until(o.deadline) < shortWait {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		h, err := locker.TryAcquire(attempt, name, own...)
-		if !errors.Is(err, lock.ErrHeld) && !errors.Is(err, lock.ErrUnavailable) || time.Until(deadline) <= 0 {
-			return locker, h, err
+		h, err := take(attempt, false)
+		if !o.mayRetry(err) {
+			return h, err
 		}
-		if time.Until(deadline) < time.Second {
+		if time.Until(o.deadline) < time.Second {
 			first = err // still current when the wait ends
 		}
 	}
+	var limit []lock.Option
 	if !o.wait.forever {
-		own = append(own, lock.MaxWait(max(time.Until(deadline), time.Millisecond)))
+		limit = append(limit, lock.MaxWait(max(time.Until(o.deadline), time.Millisecond)))
 	}
-	h, err := locker.Acquire(ctx, name, own...)
+	h, err := take(ctx, true, limit...)
 	if first != nil && errors.Is(err, lock.ErrUnavailable) {
 		err = first
 	}
-	return locker, h, err
+	return h, err
+}
+
+// mayRetry reports whether err may pass, and --wait has time left.
+func (o *lockOptions) mayRetry(err error) bool {
+	return (errors.Is(err, lock.ErrHeld) || errors.Is(err, lock.ErrUnavailable)) && (o.wait.forever || time.Until(o.deadline) > 0)
 }
 
 // shortWait is a --wait that one request with a slow DNS look-up may use up.
@@ -112,27 +125,72 @@ func lockReason(l lock.Locker, name string) reasonFunc {
 }
 
 // open opens the store. With --wait it keeps trying while the store is down.
-func (o *runOptions) open(ctx context.Context, r *reporter, deadline time.Time, opts []lock.SetupOption) (lock.Locker, error) {
+func (o *lockOptions) open(ctx context.Context, r *reporter, opts ...lock.SetupOption) (l lock.Locker, err error) {
+	url := o.url
+	if o.ignoreMinHold {
+		if url, err = withoutParams(url, "min_hold"); err != nil {
+			return nil, err
+		}
+	}
+	opts = append(opts, lock.Logger(r.logger()))
+	if o.owner != "" {
+		opts = append(opts, lock.Owner(o.owner))
+	}
+	err = o.retry(ctx, r, "the store", func() (err error) {
+		l, err = dialStore(ctx, url, opts...)
+		return err
+	})
+	return l, err
+}
+
+// retry makes an attempt, and repeats it for as long as --wait allows.
+func (o *lockOptions) retry(ctx context.Context, r *reporter, what string, attempt func() error) error {
 	var failure atomic.Pointer[error]
-	defer r.await("the store", func(ctx context.Context, waited time.Duration) waitReason {
-		if err := failure.Load(); err != nil {
+	defer r.await(what, func(ctx context.Context, waited time.Duration) waitReason {
+		switch err := failure.Load(); {
+		case err == nil:
+			return slowStore(ctx, waited)
+		case errors.Is(*err, lock.ErrHeld):
+			return waitReason{text: (*err).Error(), id: "held"}
+		default:
 			return outage(*err)
 		}
-		return slowStore(ctx, waited)
 	})()
-	retry := backoff.Exponential{Min: 100 * time.Millisecond, Max: 500 * time.Millisecond}
+	pause := backoff.Exponential{Min: 100 * time.Millisecond, Max: 500 * time.Millisecond}
 	for {
-		locker, err := dialStore(ctx, o.url, opts...)
-		if !errors.Is(err, lock.ErrUnavailable) || !o.wait.forever && time.Until(deadline) <= 0 {
-			return locker, err
+		err := attempt()
+		if !o.mayRetry(err) || ctx.Err() != nil {
+			return err
 		}
 		failure.Store(&err)
 		select {
 		case <-ctx.Done():
-			return nil, err
-		case <-time.After(retry.Next()):
+			return err
+		case <-time.After(pause.Next()):
 		}
 	}
+}
+
+// release frees the lock. If the store does not confirm that, the Locker's Close tries again.
+func release(h *lock.Handle) error {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+	defer cancel()
+	return h.Release(ctx)
+}
+
+const releaseTimeout = 5 * time.Second
+
+// failed is notAcquired for a command that has --conflict-exit-code, or may get a stale ticket.
+func (o *lockOptions) failed(r *reporter, cmd *cobra.Command, err error) int {
+	r.flush(100 * time.Millisecond) // the store's warnings come first
+	if errors.Is(err, lock.ErrLost) && !errors.Is(err, lock.ErrUnavailable) {
+		r.fail("lost", err.Error())
+		return exitLost
+	}
+	if code := notAcquired(r, cmd, err); code != exitHeld {
+		return code
+	}
+	return o.conflictCode
 }
 
 // notAcquired reports why the lock was not acquired, and returns the exit code.

@@ -153,6 +153,12 @@ func (r *reporter) progress(text, event string, args ...any) {
 	fmt.Fprintln(r.warnings, "interlock: "+oneLine(r.secrets.redact(text)))
 }
 
+// interrupted logs the signal that has ended a wait, and returns the exit code.
+func (r *reporter) interrupted(s os.Signal) int {
+	r.note("interrupted", "signal", s.String())
+	return exitSignal + signalNumber(s)
+}
+
 // skipped reports why COMMAND is left to another run.
 func (r *reporter) skipped(event, text string) {
 	if r.log != nil || !r.quiet {

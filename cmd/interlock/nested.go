@@ -30,7 +30,7 @@ const (
 func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) {
 	env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_URL", parentURLEnv, parentKeyEnv, hiddenURLEnv}, name)
+		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", parentURLEnv, parentKeyEnv, hiddenURLEnv}, name)
 	})
 	env = append(env, "LOCK_NAME="+h.Name(), "LOCK_SLOT="+strconv.Itoa(h.Slot()))
 	if token, ok := h.Token(); ok {

@@ -1,22 +1,15 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"os/exec"
-	"os/signal"
 	"strconv"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 )
 
@@ -26,39 +19,46 @@ COMMAND runs in its own process group, and signals are forwarded to it. Its envi
 has LOCK_NAME, LOCK_SLOT (from 0) and, for an exclusive lock on a store with fencing
 tokens, LOCK_TOKEN.
 
+With --once-per, COMMAND runs only if the current period has not succeeded yet, on any
+host; otherwise run exits with 0. PERIOD is a duration or a cron expression. COMMAND gets
+LOCK_PERIOD, and the last success in LOCK_PREVIOUS (RFC 3339; empty if there is none).
+
+With --ticket, COMMAND runs under the lock of "interlock acquire", which stays afterwards.
+
 If renewals fail, COMMAND gets SIGTERM, then SIGKILL before the lock expires. Killing
 interlock kills COMMAND. Suspending it (Ctrl-Z) kills COMMAND within one TTL, except
 with file locks, which never expire.
 
 The store is --url, else LOCK_URL, else that of an enclosing run, else file:// (this
-user on this host only). An empty URL is an error. Put passwords in LOCK_URL: other
-users can see arguments.
+user on this host only; not with --once-per or --ticket). An empty URL is an error. Put
+passwords in LOCK_URL: other users can see arguments.
 
 Exit codes are COMMAND's own, 128+n if signal n killed it, or:
 
      64  invalid arguments or URL
-     69  store unavailable, or access denied
+     69  store unavailable, or access denied; or the period's success was not recorded
      71  operating system error
-     75  lock held by another owner (see --conflict-exit-code)
-     79  lock lost, unless COMMAND failed by itself; or --max-hold exceeded
+     75  lock held by another owner, or ticket in use (see --conflict-exit-code)
+     79  lock lost, unless COMMAND failed by itself; --max-hold exceeded; stale ticket
     126  COMMAND not executable
     127  COMMAND not found`
 
 // runOptions are the flags of run.
 type runOptions struct {
-	url     string
-	wait    waitFlag
-	ttl     time.Duration
-	minHold time.Duration
-	maxHold time.Duration
-	slots   int
-	owner   string
-	json    bool
-	quiet   bool
+	lockOptions
 
-	conflictCode int
-	skipIfDone   time.Duration
-	exportURL    bool
+	name       string // empty with a ticket
+	ttl        time.Duration
+	minHold    time.Duration
+	maxHold    time.Duration
+	slots      int
+	skipIfDone time.Duration
+	exportURL  bool
+
+	period    period
+	scheduled timeFlag
+	rerun     bool
+	ticket    string
 }
 
 func newRun(code *int) *cobra.Command {
@@ -69,16 +69,25 @@ func newRun(code *int) *cobra.Command {
 		Long:  runLong,
 		Example: `  interlock run nightly-report -- ./report.sh
   interlock run --wait 10m deploy -- make deploy
-  LOCK_URL=redis://10.0.0.5:6379 interlock run --ttl 15s --min-hold 1m cron:mail -- mail-queue`,
+  LOCK_URL='redis://10.0.0.5:6379' interlock run --once-per 1h cron:mail -- mail-queue
+  interlock run --ticket "$TICKET" -- make deploy`,
 		Args: checkRunArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.chooseStore(cmd, args[0]); err != nil {
+			dash := cmd.ArgsLenAtDash()
+			if dash > 0 {
+				o.name = args[0]
+			}
+			if err := o.chooseStore(cmd, o.name); err != nil {
 				return err
 			}
 			if err := o.check(cmd); err != nil {
 				return misuse{cmd, err}
 			}
-			*code = o.run(cmd, args[0], args[1:])
+			s, err := o.source()
+			if err != nil {
+				return misuse{cmd, err}
+			}
+			*code = o.run(cmd, s, args[dash:])
 			return nil
 		},
 	}
@@ -86,6 +95,10 @@ func newRun(code *int) *cobra.Command {
 	f.SortFlags = false
 	f.StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL, else file://)")
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
+	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
+	f.Var(&o.scheduled, "scheduled", "with --once-per: run the period that contains this time (default now)")
+	f.BoolVar(&o.rerun, "rerun", false, "with --once-per: run even if the period has succeeded")
+	f.StringVar(&o.ticket, "ticket", "", "run under the lock of this ticket, and omit NAME")
 	f.DurationVar(&o.ttl, "ttl", 0, "time to live: how long a dead holder blocks others (default 30s, or the URL's)")
 	f.DurationVar(&o.minHold, "min-hold", 0, "keep the lock at least this long, even if COMMAND exits")
 	f.DurationVar(&o.maxHold, "max-hold", 0, "terminate COMMAND after this timeout")
@@ -100,6 +113,12 @@ func newRun(code *int) *cobra.Command {
 }
 
 func checkRunArgs(cmd *cobra.Command, args []string) error {
+	if cmd.Flags().Changed("ticket") {
+		if cmd.ArgsLenAtDash() != 0 || len(args) == 0 {
+			return misuse{cmd, errors.New(`expected a ticket, no lock name, and a command; usage: interlock run --ticket "$TICKET" -- COMMAND`)}
+		}
+		return checkTicket(cmd, cmd.Flag("ticket").Value.String())
+	}
 	usage := "; usage: interlock run NAME -- COMMAND"
 	if strings.Contains(cmd.Flag("url").Value.String(), "?") {
 		usage += "; put the URL in quotes if it has an '&'"
@@ -121,7 +140,14 @@ func checkRunArgs(cmd *cobra.Command, args []string) error {
 
 // chooseStore sets o.url, and the holds that the URL has and no flag overrides.
 func (o *runOptions) chooseStore(cmd *cobra.Command, name string) (err error) {
-	if o.url, err = storeURL(cmd, o.url); errors.Is(err, errNoStore) {
+	if os.Getenv("LOCK_URL") == "" && !isNested(name) { // else NAME may be the URL of what the lock protects
+		if err := notURL(cmd, []string{name}); err != nil {
+			return err
+		}
+	}
+	// A cron line can lose its URL without a trace, and each host would keep its own record.
+	hasDefault := !o.period.isSet() && o.ticket == ""
+	if o.url, err = storeURL(cmd, o.url); errors.Is(err, errNoStore) && hasDefault {
 		if isNested(name) {
 			return misuse{cmd, errors.New("cannot determine the store of the enclosing run: set LOCK_URL or --url")}
 		}
@@ -134,7 +160,9 @@ func (o *runOptions) chooseStore(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	if u, err := driver.ParseURL(o.url); err == nil { // else Open reports it
-		if !cmd.Flags().Changed("min-hold") {
+		if o.period.isSet() || o.ticket != "" {
+			o.ignoreMinHold = true
+		} else if !cmd.Flags().Changed("min-hold") {
 			o.minHold = u.Duration("min_hold", 0)
 		}
 		if !cmd.Flags().Changed("max-hold") {
@@ -151,9 +179,17 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 			return fmt.Errorf("--%s must be positive, got %v", name, d)
 		}
 	}
+	given := cmd.Flags().Changed
+	for _, flag := range []string{"ticket", "once-per"} {
+		for _, other := range []string{"once-per", "slots", "skip-if-done", "min-hold"} {
+			if flag != other && given(flag) && given(other) {
+				return fmt.Errorf("--%s cannot be combined with --%s", flag, other)
+			}
+		}
+	}
 	switch {
-	case o.conflictCode < 0 || o.conflictCode > 255:
-		return fmt.Errorf("--conflict-exit-code must be between 0 and 255, got %d", o.conflictCode)
+	case !given("once-per") && (given("scheduled") || given("rerun")):
+		return errors.New("--scheduled and --rerun require --once-per")
 	case o.skipIfDone > 0 && o.slots != 1:
 		return errors.New("--skip-if-done requires an exclusive lock: remove --slots")
 	case o.skipIfDone > 0 && o.minHold > 0:
@@ -161,179 +197,16 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 	case o.maxHold > 0 && o.minHold > o.maxHold:
 		return fmt.Errorf("--min-hold %v is longer than --max-hold %v", o.minHold, o.maxHold)
 	}
-	return nil
+	return o.checkConflictCode()
 }
 
-// run takes the lock, runs the command under it, and returns the exit code.
-func (o *runOptions) run(cmd *cobra.Command, name string, argv []string) int {
-	r := newReporter(o.json, o.quiet)
-	endLog := r.logInBackground()
-	defer endLog()
-	if code := findCommand(r, argv[0]); code != 0 {
-		return code
-	}
-	// If nobody reads standard error any more, interlock must not die, since COMMAND would too.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	ctx, interrupted := interruptible()
-	if o.wait.set {
-		r.note("waiting", "name", name, "for", o.wait.String())
-	}
-	renewed := make(chan struct{}, 1)
-	locker, h, err := o.acquire(ctx, r, name, o.options(r, renewed))
-	done := false
-	if err == nil && o.skipIfDone > 0 {
-		done, err = o.marker(locker, name).isSet(ctx)
-	}
-	passOn := notifyPassedOn()
-	if s := interrupted(); s != nil {
-		if locker != nil {
-			_ = closeUnless(passOn, true, locker)
-		}
-		r.note("interrupted", "signal", s.String())
-		return exitSignal + signalNumber(s)
-	}
-	if err != nil {
-		if locker != nil {
-			_ = locker.Close()
-		}
-		if code := notAcquired(r, cmd, err); code != exitHeld {
-			return code
-		}
-		return o.conflictCode
-	}
-	if done {
-		_ = locker.Close()
-		r.skipped("done", fmt.Sprintf("skipped: another run of %q has succeeded", name))
-		return 0
-	}
-
-	kept := keptLock{"--min-hold", time.Now().Add(o.minHold)}
-	token, _ := h.Token()
-	r.note("acquired", "name", name, "token", int64(token), "ttl", h.TTL().String())
-	env, cleanup := o.environment(h)
-	j := job{
-		handle: h, argv: argv, env: env, grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
-		renewed: renewed, signals: passOn, report: r,
-	}
-	end := j.run()
-	cleanup()
-	if end.survivors {
-		// Processes may still run under the lock, so leave it to expire.
-		r.fail("os", "the command's processes survived SIGKILL; not releasing the lock")
-		if end.told {
-			return exitLost
-		}
-		return exitOS
-	}
-	if end.atOnce { // do not wait for a store that may be away
-		r.fail("lost", o.lossText(name, h.Err(), end))
-		return exitLost
-	}
-	// A COMMAND that was asked to stop may exit with 0 before its work is done.
-	if o.skipIfDone > 0 && end.code == 0 && end.err == nil && !end.told && !end.asked {
-		if err := o.marker(locker, name).set(h.Context()); err != nil {
-			r.warn("done", "command succeeded but may run again: cannot record success: "+err.Error())
-		} else {
-			kept = keptLock{"--skip-if-done", time.Now().Add(o.skipIfDone)}
-		}
-	}
-	code := o.finish(r, locker, h, end, kept, passOn)
-	if end.interrupted {
-		endLog() // interlock does not return from the next line
-		interruptGroup()
-	}
-	return code
-}
-
-// keptLock is a lock that stays after COMMAND has ended. On some stores interlock must stay too.
-type keptLock struct {
-	flag  string
-	until time.Time
-}
-
-// finish frees the lock and returns the exit code.
-func (o *runOptions) finish(r *reporter, locker lock.Locker, h *lock.Handle, end ending, kept keptLock, signals <-chan os.Signal) int {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	var released atomic.Bool
-	endWait := r.await("the release of "+plainText(h.Name()), func(ctx context.Context, waited time.Duration) waitReason {
-		if left := time.Until(kept.until); left > 0 && released.Load() {
-			return waitReason{text: fmt.Sprintf("command has ended, but %s lasts for another %s", kept.flag, short(left)), id: kept.flag}
-		}
-		return slowStore(ctx, waited)
-	})
-	err := h.Release(ctx)
-	released.Store(err == nil)
-	lost := errors.Is(err, lock.ErrLost)
-	if closed := closeUnless(signals, end.asked || end.interrupted, locker); err == nil {
-		err = closed
-	}
-	endWait()
+// source returns where the lock comes from.
+func (o *runOptions) source() (lockSource, error) {
 	switch {
-	case end.err != nil:
-		r.fail("os", end.err.Error())
-	case lost, end.told:
-		r.fail("lost", o.lossText(h.Name(), err, end))
-	case err != nil:
-		r.warn("release", err.Error())
+	case o.ticket != "":
+		return &ticketSource{runOptions: o}, nil
+	case o.period.isSet():
+		return newPeriodSource(o)
 	}
-	code := end.code
-	switch {
-	case end.told, lost && code == 0:
-		code = exitLost
-	case end.err != nil && code == 0:
-		code = exitOS
-	}
-	r.note("ended", "code", code, "lost", lost || end.told)
-	return code
-}
-
-// lossText returns why the lock was lost, and whether COMMAND was ended.
-func (o *runOptions) lossText(name string, err error, end ending) string {
-	if end.timedOut {
-		return fmt.Sprintf("lock %q exceeded --max-hold %v; command terminated", name, o.maxHold)
-	}
-	text := fmt.Sprintf("lock %q could not be renewed in time", name)
-	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
-		text = lostErr.Error()
-	}
-	if end.told {
-		return text + "; command terminated"
-	}
-	return text
-}
-
-// findCommand checks that the command can be executed, before run takes the lock.
-func findCommand(r *reporter, command string) int {
-	switch _, err := exec.LookPath(command); {
-	case err == nil:
-		return 0
-	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		r.fail("command", urlsIn(command).redact(err.Error()))
-		return exitNotFound
-	default:
-		r.fail("command", urlsIn(command).redact(err.Error()))
-		return exitNotExecutable
-	}
-}
-
-// closeUnless closes the Locker, which can take as long as --min-hold on a store that frees
-// the locks of a process that has ended. A signal ends that, also one that was there before.
-func closeUnless(signals <-chan os.Signal, asked bool, l lock.Locker) error {
-	closed := make(chan error, 1)
-	go func() { closed <- l.Close() }()
-	var enough <-chan time.Time
-	for {
-		if asked && enough == nil { // Close takes longer only because of --min-hold
-			enough = time.After(5 * time.Second)
-		}
-		select {
-		case err := <-closed:
-			return err
-		case <-enough:
-			return errors.New("interrupted: the lock may be released before --min-hold has passed")
-		case s := <-signals:
-			asked = asked || ends(s)
-		}
-	}
+	return &plainSource{runOptions: o}, nil
 }

@@ -18,8 +18,8 @@ type doneMarker struct {
 	keep   time.Duration
 }
 
-func (o *runOptions) marker(l lock.Locker, name string) doneMarker {
-	return doneMarker{l, name + ":done", o.skipIfDone}
+func (o *runOptions) marker(l lock.Locker) doneMarker {
+	return doneMarker{l, o.name + ":done", o.skipIfDone}
 }
 
 // validate finds out, without a request, whether the store would refuse the marker.

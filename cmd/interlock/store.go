@@ -38,11 +38,7 @@ func storeURL(cmd *cobra.Command, url string) (string, error) {
 	if name := strayParameter(os.Environ()); name != "" {
 		return "", misuse{cmd, fmt.Errorf("LOCK_URL is not set, but the variable %q is, as if the shell had split a URL at '&': put the URL in quotes, or pass --url", name)}
 	}
-	flag := "--url "
-	if cmd.Flag("url") == nil { // doctor has arguments instead
-		flag = ""
-	}
-	return "", misuse{cmd, fmt.Errorf("%w: set LOCK_URL, or pass %sredis://host:6379 (or %[2]sfile:// for this host only)", errNoStore, flag)}
+	return "", misuse{cmd, fmt.Errorf("%w: set LOCK_URL, or pass --url redis://host:6379 (or --url file:// for this host only)", errNoStore)}
 }
 
 // parameterName matches the parameters of the stores' URLs, and the usual ones of their clients.

@@ -1,0 +1,221 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"os/exec"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/once"
+)
+
+// lockSource is one of the ways in which run gets its lock: by name, for a period or by ticket.
+type lockSource interface {
+	// take returns the lock and further variables for COMMAND, or errSkipped.
+	take(ctx context.Context, r *reporter, l lock.Locker) (h *lock.Handle, env []string, err error)
+	// giveBack records a success if there is a place for it, and ends the Handle.
+	giveBack(r *reporter, h *lock.Handle, succeeded bool) (keptLock, error)
+}
+
+// errSkipped says that the job is done, and that this has been reported.
+var errSkipped = errors.New("skipped")
+
+// keptLock is a lock that stays after COMMAND has ended. On some stores interlock must stay too.
+type keptLock struct {
+	flag  string
+	until time.Time
+}
+
+// run takes the lock, runs the command under it, and returns the exit code.
+func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
+	r, endLog := o.begin()
+	defer endLog()
+	if code := findCommand(r, argv[0]); code != 0 {
+		return code
+	}
+	ctx, interrupted := interruptible()
+	if o.wait.set {
+		r.note("waiting", "name", o.name, "for", o.wait.String())
+	}
+	renewed := make(chan struct{}, 1)
+	var h *lock.Handle
+	var extra []string
+	locker, err := o.open(ctx, r, o.options(renewed)...)
+	if err == nil {
+		h, extra, err = s.take(ctx, r, locker)
+	}
+	passOn := notifyPassedOn()
+	if sig := interrupted(); sig != nil {
+		if h != nil {
+			_, _ = s.giveBack(r, h, false)
+		}
+		if locker != nil {
+			_ = closeUnless(passOn, true, locker)
+		}
+		return r.interrupted(sig)
+	}
+	if err != nil {
+		if locker != nil {
+			_ = locker.Close()
+		}
+		if errors.Is(err, errSkipped) {
+			return 0
+		}
+		return o.failed(r, cmd, err)
+	}
+
+	token, _ := h.Token()
+	r.note("acquired", "name", h.Name(), "token", int64(token), "ttl", h.TTL().String())
+	env, cleanup := o.environment(h)
+	j := job{
+		handle: h, argv: argv, env: append(env, extra...), grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
+		renewed: renewed, signals: passOn, report: r,
+	}
+	end := j.run()
+	cleanup()
+	if end.survivors {
+		// Processes may still run under the lock, so leave it to expire.
+		r.fail("os", "the command's processes survived SIGKILL; not releasing the lock")
+		if end.told {
+			return exitLost
+		}
+		return exitOS
+	}
+	if end.atOnce { // do not wait for a store that may be away
+		r.fail("lost", o.lossText(h.Name(), h.Err(), end))
+		return exitLost
+	}
+	code := o.finish(r, s, locker, h, end, passOn)
+	if end.interrupted {
+		endLog() // interlock does not return from the next line
+		interruptGroup()
+	}
+	return code
+}
+
+// options returns the Locker's settings for a job. renewed gets a value after each renewal.
+func (o *runOptions) options(renewed chan<- struct{}) []lock.SetupOption {
+	opts := []lock.SetupOption{lock.Observe(func(_ context.Context, e lock.Event) {
+		if e.Kind == lock.EventRenew {
+			select {
+			case renewed <- struct{}{}:
+			default:
+			}
+		}
+	})}
+	if o.ttl > 0 {
+		opts = append(opts, lock.TTL(o.ttl))
+	}
+	if o.minHold > 0 {
+		opts = append(opts, lock.MinHold(o.minHold))
+	}
+	if o.maxHold > 0 {
+		// The job enforces the limit, and needs the lock while COMMAND shuts down. The
+		// Locker's limit matters only for a COMMAND that cannot be killed.
+		const shutdown = 2 * maxKillGrace
+		opts = append(opts, lock.MaxHold(min(o.maxHold, math.MaxInt64-shutdown)+shutdown))
+	}
+	return opts
+}
+
+// finish gives the lock back and returns the exit code.
+func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lock.Handle, end ending, signals <-chan os.Signal) int {
+	var kept atomic.Pointer[keptLock]
+	what := "the release of "
+	if o.period.isSet() && end.succeeded() {
+		what = "the record of "
+	}
+	endWait := r.await(what+plainText(h.Name()), func(ctx context.Context, waited time.Duration) waitReason {
+		if k := kept.Load(); k != nil && time.Until(k.until) > 0 {
+			return waitReason{text: fmt.Sprintf("command has ended, but %s lasts for another %s", k.flag, short(time.Until(k.until))), id: k.flag}
+		}
+		return slowStore(ctx, waited)
+	})
+	k, err := s.giveBack(r, h, end.succeeded())
+	if err == nil {
+		kept.Store(&k)
+	}
+	lost := errors.Is(err, lock.ErrLost)
+	if closed := closeUnless(signals, end.asked || end.interrupted, locker); err == nil {
+		err = closed
+	}
+	endWait()
+	code := end.code
+	switch {
+	case end.err != nil:
+		r.fail("os", end.err.Error())
+	case errors.Is(err, once.ErrNotRecorded):
+		r.fail("unavailable", err.Error())
+		code = exitUnavailable
+	case lost, end.told:
+		r.fail("lost", o.lossText(h.Name(), err, end))
+	case err != nil:
+		r.warn("release", err.Error())
+	}
+	switch {
+	case end.told, lost && code == 0:
+		code = exitLost
+	case end.err != nil && code == 0:
+		code = exitOS
+	}
+	r.note("ended", "code", code, "lost", lost || end.told)
+	return code
+}
+
+// lossText returns why the lock was lost, and whether COMMAND was ended.
+func (o *runOptions) lossText(name string, err error, end ending) string {
+	if end.timedOut {
+		return fmt.Sprintf("lock %q exceeded --max-hold %v; command terminated", name, o.maxHold)
+	}
+	text := fmt.Sprintf("lock %q could not be renewed in time", name)
+	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
+		text = lostErr.Error()
+	}
+	if end.told {
+		return text + "; command terminated"
+	}
+	return text
+}
+
+// findCommand checks that the command can be executed, before run takes the lock.
+func findCommand(r *reporter, command string) int {
+	switch _, err := exec.LookPath(command); {
+	case err == nil:
+		return 0
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
+		r.fail("command", urlsIn(command).redact(err.Error()))
+		return exitNotFound
+	default:
+		r.fail("command", urlsIn(command).redact(err.Error()))
+		return exitNotExecutable
+	}
+}
+
+// closeUnless closes the Locker, which can take as long as --min-hold on a store that frees
+// the locks of a process that has ended. A signal ends that, also one that was there before.
+func closeUnless(signals <-chan os.Signal, asked bool, l lock.Locker) error {
+	closed := make(chan error, 1)
+	go func() { closed <- l.Close() }()
+	var enough <-chan time.Time
+	for {
+		if asked && enough == nil { // Close takes longer only because of --min-hold
+			enough = time.After(5 * time.Second)
+		}
+		select {
+		case err := <-closed:
+			return err
+		case <-enough:
+			return errors.New("interrupted: the lock may be released before --min-hold has passed")
+		case s := <-signals:
+			asked = asked || ends(s)
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+)
+
+// checkTicket refuses an empty ticket before any connection. lock.Resume finds other mistakes.
+func checkTicket(cmd *cobra.Command, ticket string) error {
+	if driver.TrimURL(ticket) == "" {
+		return misuse{cmd, errors.New(`the ticket is empty: expected the output of "interlock acquire"`)}
+	}
+	return nil
+}
+
+// resume returns the ticket's lock. With --wait it waits while the ticket is in use.
+func (o *lockOptions) resume(ctx context.Context, r *reporter, l lock.Locker, ticket string, opts ...lock.Option) (h *lock.Handle, err error) {
+	err = o.retry(ctx, r, "the ticket", func() (err error) {
+		h, err = lock.Resume(ctx, l, ticket, opts...)
+		return err
+	})
+	if errors.Is(err, lock.ErrLost) && !errors.Is(err, lock.ErrUnavailable) {
+		err = fmt.Errorf("the ticket is stale, since its lock has expired or was released or broken: %w", err)
+	}
+	return h, err
+}
+
+// ticketSource resumes a lock for run --ticket, and detaches it again.
+type ticketSource struct {
+	*runOptions
+
+	minTTL time.Duration
+}
+
+func (s *ticketSource) take(ctx context.Context, r *reporter, l lock.Locker) (*lock.Handle, []string, error) {
+	s.minTTL = l.Guarantees().MinTTL
+	h, err := s.resume(ctx, r, l, s.ticket)
+	return h, nil, err
+}
+
+func (s *ticketSource) giveBack(_ *reporter, h *lock.Handle, _ bool) (keptLock, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+	defer cancel()
+	_, err := h.Detach(ctx, s.minTTL) // a later expiry stays
+	return keptLock{}, err
+}
+
+// ticketOptions are the flags of acquire, extend and release.
+type ticketOptions struct {
+	lockOptions
+
+	lasts daysFlag // --for
+}
+
+// command completes cmd with what the three have in common. do gets the open store, and the
+// only argument.
+func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx context.Context, r *reporter, l lock.Locker, arg string) error) *cobra.Command {
+	o.conflictCode, o.ignoreMinHold = exitHeld, true
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if o.url, err = storeURL(cmd, o.url); err != nil {
+			return err
+		}
+		if cmd.Flag("for") != nil && o.lasts <= 0 {
+			return misuse{cmd, errors.New("--for must say how long the lock lasts unless it is released, as in --for 1h")}
+		}
+		if err := o.checkConflictCode(); err != nil {
+			return misuse{cmd, err}
+		}
+		if !o.wait.set && cmd.Name() != "acquire" {
+			// A clean-up step must outlast the use of the ticket by a step that was killed.
+			o.wait.d = o.duration("ttl", lock.DefaultTTL) + o.duration("grace", 0) + 10*time.Second
+		}
+		*code = o.run(cmd, func(ctx context.Context, r *reporter, l lock.Locker) error { return do(ctx, r, l, args[0]) })
+		return nil
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	return cmd
+}
+
+// run opens the store, calls do, and returns the exit code. A signal ends do's ctx.
+func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *reporter, lock.Locker) error) int {
+	r, endLog := o.begin()
+	defer endLog()
+	ctx, interrupted := interruptible()
+	l, err := o.open(ctx, r)
+	if err == nil {
+		err = do(ctx, r, l)
+		endWait := r.await("the store", slowStore)
+		_ = l.Close() // what matters has been confirmed or reported
+		endWait()
+	}
+	switch s := interrupted(); {
+	case err == nil:
+		return 0
+	case s != nil:
+		return r.interrupted(s)
+	case errors.Is(err, errNotPrinted):
+		r.fail("output", err.Error())
+		return exitOS
+	}
+	return o.failed(r, cmd, err)
+}
+
+// duration returns a parameter of the URL.
+func (o *ticketOptions) duration(name string, def time.Duration) time.Duration {
+	u, err := driver.ParseURL(o.url)
+	if err != nil { // Open reports it
+		return def
+	}
+	return u.Duration(name, def)
+}
+
+// lockFor checks --for without a request, and returns the options for a lock that is detached
+// for that long.
+func (o *ticketOptions) lockFor(l lock.Locker) ([]lock.Option, error) {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	g, d := l.Guarantees(), time.Duration(o.lasts)
+	refusal := func(o lock.Option) error {
+		if _, err := l.TryAcquire(ended, "-", o); isMisuse(err) {
+			return errors.Unwrap(err) // without the name
+		}
+		return nil
+	}
+	if err := refusal(lock.Detachable()); err != nil {
+		return nil, err
+	}
+	if err := refusal(lock.TTL(d)); err != nil {
+		if g.Backend == "redlock" && d+o.duration("grace", 0) > g.MaxTTL {
+			err = fmt.Errorf("%w; raise max_ttl in the URL of every client first, or choose a shorter time", err)
+		}
+		return nil, fmt.Errorf("--for: %w", err)
+	}
+	if d < o.duration("ttl", lock.DefaultTTL) { // Detach never shortens a lock
+		return []lock.Option{lock.TTL(d)}, nil
+	}
+	return nil, nil
+}
+
+// daysFlag is a duration that may have days.
+type daysFlag time.Duration
+
+func (f *daysFlag) Type() string { return "duration" }
+
+func (f *daysFlag) String() string {
+	if *f == 0 {
+		return ""
+	}
+	return time.Duration(*f).String()
+}
+
+func (f *daysFlag) Set(s string) error {
+	d, err := parseDays(s)
+	*f = daysFlag(d)
+	return err
+}

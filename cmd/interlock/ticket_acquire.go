@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/base/await"
+)
+
+const acquireLong = `Acquire takes the lock NAME, prints a ticket on standard output, and exits. The lock
+stays until "interlock release TICKET", or until the time in --for has passed. Any process
+on any host can use the ticket, also with "interlock extend" and "interlock run --ticket".
+
+The ticket is one word, and has no password. Locks on postgres://, mysql://, ZooKeeper and
+files end with their process, so these stores are refused.
+
+Exit codes:
+
+      0  acquired
+     64  invalid arguments or URL, or unsupported by the store
+     69  store unavailable, or access denied
+     71  the ticket could not be printed
+     75  lock held by another owner (see --conflict-exit-code)
+     79  lock lost before the ticket was made`
+
+func newAcquire(code *int) *cobra.Command {
+	var o ticketOptions
+	cmd := o.command(&cobra.Command{
+		Use:     "acquire --for DURATION [flags] NAME",
+		Short:   "Take a lock that outlives this process, and print its ticket",
+		Long:    acquireLong,
+		Example: `  TICKET=$(interlock acquire --for 1h --wait 10m deploy)`,
+		Args:    cobra.MatchAll(oneName, notURL),
+	}, code, o.acquireTicket)
+	f := cmd.Flags()
+	f.Var(&o.lasts, "for", "how long the lock lasts unless it is released, such as 1h (required)")
+	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
+	f.IntVarP(&o.conflictCode, "conflict-exit-code", "E", exitHeld, "exit code if the lock is held")
+	f.StringVar(&o.owner, "owner", "", "label shown by status (default HOST:PID)")
+	f.BoolVar(&o.json, "json", false, "print the ticket, the token and the expiry as JSON, and log JSON to standard error")
+	f.BoolVarP(&o.quiet, "quiet", "q", false, "print nothing if the lock is held")
+	return cmd
+}
+
+var errNotPrinted = errors.New("cannot print the ticket")
+
+// ticketLine is the output of acquire --json.
+type ticketLine struct {
+	Name    string    `json:"name"`
+	Ticket  string    `json:"ticket"`
+	Token   int64     `json:"token,omitempty"`
+	Expires time.Time `json:"expires"` // at the earliest, by this host's clock
+}
+
+func (o *ticketOptions) acquireTicket(ctx context.Context, r *reporter, l lock.Locker, name string) error {
+	opts, err := o.lockFor(l)
+	if err != nil {
+		return err
+	}
+	h, err := o.acquire(ctx, r, l, name, takeNamed(l, name, 1, append(opts, lock.Detachable())...))
+	if err != nil {
+		return err
+	}
+	expires := time.Now().Add(time.Duration(o.lasts))
+	ticket, err := o.detach(ctx, r, h)
+	if err != nil {
+		return err
+	}
+	token, _ := h.Token()
+	err = await.Err(ctx, func() error { // the reader may be stuck
+		if o.json {
+			return json.NewEncoder(os.Stdout).Encode(ticketLine{withoutPassword(name), ticket, int64(token), expires.UTC().Truncate(time.Millisecond)})
+		}
+		_, err := fmt.Fprintln(os.Stdout, ticket)
+		return err
+	})
+	if err = errors.Join(err, ctx.Err()); err == nil {
+		return nil
+	}
+	// Nobody else would release the lock.
+	undo := ticketOptions{lockOptions: lockOptions{deadline: time.Now().Add(releaseTimeout)}}
+	if err := undo.releaseTicket(context.WithoutCancel(ctx), r, l, ticket); err != nil && !errors.Is(err, lock.ErrLost) {
+		r.warn("release", fmt.Sprintf("the lock may stay until it expires: %v; free it with: interlock release %s", err, ticket))
+	}
+	return fmt.Errorf("%w: %w", errNotPrinted, err)
+}
+
+// detach makes the lock last for the time in --for.
+func (o *ticketOptions) detach(ctx context.Context, r *reporter, h *lock.Handle) (ticket string, err error) {
+	defer r.await("the store", slowStore)()
+	return h.Detach(ctx, time.Duration(o.lasts))
+}
