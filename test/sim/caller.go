@@ -49,6 +49,10 @@ func (c *client) employ(callers int) {
 	if c == nil {
 		return
 	}
+	if c.w.o.Jobs {
+		who := c.name + ".job"
+		c.w.callers.Go(func() { c.w.jobs.call(c.alive, c.locker, who, c.w.random(who, 0)) })
+	}
 	for i := range callers {
 		who := fmt.Sprintf("%s.%d", c.name, i+1)
 		r := c.w.random(who, 0)

@@ -17,6 +17,7 @@ type Options struct {
 	Faults  []Fault       // that happen; nil leaves it to the seed
 	Spared  []Fault       // that do not
 	Ignored []Rule        // that are not checked
+	Jobs    bool          // clients also run jobs once per period, and detach and resume a lock
 	Mutant  Mutant
 }
 

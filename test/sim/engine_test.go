@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -57,15 +58,21 @@ type hold struct {
 // Has implements [torture.Holder].
 func (o *hold) Has() (others, number int) { return o.others, o.h.Slot() }
 
-func (w *world) note(format string, args ...any) { w.history.note("", format, args...) }
+// plainLocks is the name under which the history has the events of all locks but those of jobs.go.
+const plainLocks = "a and b"
+
+func (w *world) note(format string, args ...any) { w.history.note(plainLocks, format, args...) }
 
 // violated notes the first rule that was broken.
-func (w *world) violated(format string, args ...any) {
-	w.note("VIOLATED: "+format, args...)
+func (w *world) violated(format string, args ...any) { w.violatedAt(plainLocks, format, args...) }
+
+// violatedAt is violated with the events that the history has under name.
+func (w *world) violatedAt(name, format string, args ...any) {
+	w.history.note(name, "VIOLATED: "+format, args...)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.broken == "" {
-		w.broken, w.told = fmt.Sprintf(format, args...), w.history.last("", 60)
+		w.broken, w.told = fmt.Sprintf(format, args...), w.history.last(name, 60)
 	}
 }
 
@@ -179,6 +186,8 @@ func (w *world) serve(c *driver.Claim) {
 		c.Others = max(c.Others, 1)
 	case c.Op == driver.Take && w.flaw == "there is a slot too many" && c.Others > 0:
 		c.Others++
+	case c.Op == driver.Take && w.flaw == jobFlaw+"the resume lock lets two in" && strings.Contains(c.Name, "resume"):
+		c.Others = 1
 	case c.Op == driver.Take && w.flaw == "the store's clock is fast":
 		c.TTL /= 2
 	}
@@ -320,12 +329,13 @@ func (w *world) run(t *testing.T) {
 			wg.Go(func() { w.caller(l, fmt.Sprintf("%d.%d", i, j), rng, until) })
 		}
 	}
+	w.startJobs(&wg, all, until)
 	wg.Go(func() {
 		rng := rand.New(rand.NewPCG(w.seed, 1000))
 		for time.Now().Before(until) {
 			time.Sleep(time.Duration(rng.Int64N(int64(20 * time.Second))))
 			pause := time.Duration(rng.Int64N(int64(6 * time.Second)))
-			w.note("the server stops for %v", pause)
+			w.history.note("", "the server stops for %v", pause)
 			w.mu.Lock()
 			w.paused = time.Now().Add(pause)
 			w.mu.Unlock()
@@ -336,7 +346,7 @@ func (w *world) run(t *testing.T) {
 	w.calm = true
 	w.mu.Unlock()
 	time.Sleep(time.Minute) // what is in the background ends, and places in line whose claims are forgotten
-	for _, name := range []string{"a", "b"} {
+	for _, name := range []string{"a", "b", jobName, deployName} {
 		began := time.Now()
 		for i, l := range append(all, all...) { // who waits for a lock that is free is soon served
 			others := i % 3

@@ -18,8 +18,8 @@ var today = Options{
 	Ignored: []Rule{RuleHeld},
 }
 
-// once are worlds in which a fault was found that is mended now.
-var once = []struct {
+// mended are worlds in which a fault was found that is mended now.
+var mended = []struct {
 	seed    uint64
 	servers int
 	faults  []Fault
@@ -32,7 +32,7 @@ var once = []struct {
 }
 
 func TestWhatWasFoundOnce_Long(t *testing.T) {
-	for _, w := range once {
+	for _, w := range mended {
 		t.Run(fmt.Sprint(w.seed, " ", w.fault), func(t *testing.T) {
 			o := today
 			o.Servers, o.Faults = w.servers, w.faults
@@ -60,7 +60,9 @@ func TestWorlds(t *testing.T) {
 }
 
 func live(t *testing.T, seed uint64) Result {
-	r := Run(t, seed, today)
+	o := today
+	o.Jobs = seed%3 == 0 // not in all: their requests find silent connections for the other callers
+	r := Run(t, seed, o)
 	if r.Failure != nil {
 		t.Errorf("%v\n\nagain: INTERLOCK_SIM_SEED=%d go test -count=1 -run TestWorlds ./test/sim", r.Failure, seed)
 	}

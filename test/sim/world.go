@@ -31,6 +31,7 @@ type World struct {
 	names   []string
 	servers []*server
 	history history
+	jobs    jobs
 	began   time.Time
 	over    context.Context
 	end     context.CancelFunc
@@ -99,6 +100,7 @@ func (w *World) random(who string, n int) *rand.Rand {
 func newWorld(seed uint64, o Options) *World {
 	w := &World{seed: seed, o: o, began: time.Now(), tokens: make(map[string]lock.Token)}
 	w.history = history{began: w.began, labels: make(map[string]string), unsure: make(map[string]int)}
+	w.jobs = jobs{history: &w.history, succeeded: make(map[time.Time]bool), fail: w.failJob}
 	w.over, w.end = context.WithCancel(context.Background())
 	r := w.random("world", 0)
 	servers := []int{1, 1, 3, 3, 5}[r.IntN(5)]
@@ -206,12 +208,20 @@ func (w *World) leftovers() string {
 	var left []string
 	for _, s := range w.servers {
 		for _, key := range s.now().Keys() {
-			if key != "interlock:token" && key != "interlock:~mark" && !strings.HasSuffix(key, "}:void") {
+			if key != "interlock:token" && key != "interlock:~mark" && !strings.HasSuffix(key, "}:void") && !strings.HasSuffix(key, "}:record") {
 				left = append(left, s.name+" "+key)
 			}
 		}
 	}
 	return strings.Join(left, ", ")
+}
+
+// failJob is fail, unless a server has lost its data or its clock has jumped: nothing is
+// promised of records and tickets then.
+func (w *World) failJob(rule Rule, name, format string, args ...any) {
+	if !w.wiped.Load() && !w.skewed.Load() {
+		w.fail(rule, name, format, args...)
+	}
 }
 
 // fail notes the first broken rule, and ends the world.
