@@ -177,6 +177,9 @@ func (b *both) options(c *driver.Claim, i int) []Option {
 	if i == 0 && c.Fenced {
 		opts = append(opts, WithToken())
 	}
+	if c.Publish {
+		opts = append(opts, publish)
+	}
 	return opts
 }
 

@@ -49,7 +49,7 @@ type Handle struct {
 func (h *Handle) claim(op driver.Op, ttl time.Duration) driver.Claim {
 	return driver.Claim{
 		Op: op, Name: h.name, ID: h.id, Owner: h.owner, TTL: ttl + h.grace,
-		Fenced: h.fenced, Others: h.others, Data: h.data,
+		Fenced: h.fenced, Others: h.others, Publish: h.publish, Data: h.data,
 	}
 }
 

@@ -37,6 +37,7 @@ type settings struct {
 	maxHold, minHold time.Duration
 	maxWait          time.Duration
 	noRenew, fenced  bool
+	publish          bool // see driver.Claim
 	owner            string
 	others           int // see driver.Claim
 
@@ -262,7 +263,8 @@ const MaxSlots = 10_000
 
 // Owner sets the label that others see while the lock is held, of at most 256 bytes. The
 // default is the host's name and the process id. It proves nothing: several holders may
-// have the same one.
+// have the same one. postgres:// and mysql:// show other processes only the label of a leader
+// (see package leader); postgres+table:// and mysql+table:// show all.
 func Owner(label string) Option {
 	return option(func(s *settings) error {
 		if len(label) > MaxOwnerLen {

@@ -50,6 +50,14 @@ func unsupported(g Guarantees, what string) error {
 // The exported methods below are not part of Locker. Packages once and leader reach them
 // through internal/engine/optional.
 
+// Publish returns the Option that sets driver.Claim.Publish.
+func (option) Publish() Option { return publish }
+
+var publish = option(func(s *settings) error {
+	s.publish = true
+	return nil
+})
+
 // UseRecord calls use with the store's Recorder. op is for errors. It works during Close, for
 // as long as a function of Do may still run.
 func (l *locker) UseRecord(ctx context.Context, op, name string, use func(context.Context, driver.Recorder) error) error {

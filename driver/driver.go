@@ -120,6 +120,10 @@ type Claim struct {
 	// at most its own Others and the Others of each holder, and nobody waits before it.
 	Others int
 
+	// Publish is set for a leader's lock, whose followers need its Owner, and an Entry.ID for each
+	// term. It matters only to a store that does not show those anyway, because that costs more.
+	Publish bool
+
 	// Keep, with Free, is how much longer to keep others out. The store ends the lock
 	// after that time, even if nobody asks again, and answers Granted with the time that
 	// is Left. A store that cannot set such a time renews the lock instead, and Free is

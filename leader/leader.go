@@ -36,6 +36,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
 // Term is the period during which one process leads.
@@ -150,6 +151,7 @@ func (c *candidate) prepare() {
 		c.opts = append(c.opts, lock.WithToken())
 	}
 	c.opts = append(c.opts, lock.Slots(1)) // one leader, even if the Locker's default is a shared lock
+	c.opts = append(c.opts, optional.Publish())
 }
 
 // campaign waits for the lock and leads once. It returns nil if another campaign may
@@ -202,7 +204,10 @@ func (c *candidate) watch(h *lock.Handle) func() {
 // Of returns the leader of the election name, or nil if there is none. It is for status
 // pages, and for load balancers that send requests to the leader. It only reads from the
 // store. The leader may have changed by the time you read the answer, so do not use it to
-// decide who may write.
+// decide who may write. A leader whose lock was broken has Lost set.
+//
+// Owner is the leader's [lock.Owner]. On postgres:// and mysql:// it may be empty during the
+// first second of a term, and stays so unless the holder uses Run of a version that has [Watch].
 //
 // Of returns the errors of [lock.Inspect]: lock.ErrUnsupported if the store does not know
 // holders.

@@ -8,6 +8,7 @@ type claimState struct {
 	id, owner string
 	lost      func(error)
 	granted   bool
+	label     []byte        // what it shows to others while it has the lock; usually nil
 	freed     chan struct{} // closed when the claim no longer has the lock
 }
 
@@ -37,6 +38,9 @@ func (s *session) owns(r request) bool {
 // forget records that the request's claim does not have the lock. s.mu is held.
 func (s *session) forget(r request) {
 	if s.owns(r) {
+		if h := s.locks[r.name]; h.granted {
+			s.changeLabel("RELEASE_LOCK(%s)", r.name, h.label)
+		}
 		close(s.locks[r.name].freed)
 		delete(s.locks, r.name)
 	}

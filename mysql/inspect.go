@@ -15,8 +15,8 @@ import (
 var _ driver.Inspector = (*Store)(nil)
 
 // Inspect implements [driver.Inspector]. The server knows only connections: an entry has the
-// id of one, and the client's address if the user may see it. Of the waiters, it knows the one
-// that has reserved the next turn.
+// id of one, and the client's address if the user may see it. Only a leader has a label. Of
+// the waiters, the server knows the one that has reserved the next turn.
 func (s *Store) Inspect(ctx context.Context, name string) (entries []driver.Entry, err error) {
 	names := []string{lockName(s.prefix, name)} // also slot 0
 	for i := 1; i < slot.MaxNumbered; i++ {
@@ -39,6 +39,11 @@ func (s *Store) Inspect(ctx context.Context, name string) (entries []driver.Entr
 			}
 			if i > 0 && !e.Waits { // a connection may have several slots
 				e.ID += slot.Mark(i)
+			}
+			if i == 0 {
+				if err := c.readLabel(ctx, names[0], id, &e); err != nil {
+					return err
+				}
 			}
 			entries = append(entries, e)
 		}
@@ -75,5 +80,6 @@ func (s *Store) List(context.Context, string) iter.Seq2[driver.Entry, error] {
 // Revoke implements [driver.Inspector]. It returns [driver.ErrUnsupported].
 func (s *Store) Revoke(_ context.Context, e driver.Entry) error {
 	connection, _, _ := strings.Cut(e.ID, "#")
+	connection, _, _ = strings.Cut(connection, " ")
 	return fmt.Errorf("%w: MySQL cannot revoke a single lock: stop the holder's process, or end all locks of its connection with KILL %s", driver.ErrUnsupported, connection)
 }

@@ -38,6 +38,7 @@ func TestOneServer(t *testing.T) {
 		"a proxy is refused":                       proxyRefused,
 		"parts of a second are refused":            partsRefused,
 		"an outage brings few connections":         fewDials,
+		"a leader shows its label":                 leaderLabels,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, server) })
 	}

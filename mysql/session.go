@@ -31,6 +31,8 @@ type session struct {
 	calls    int                    // how many calls of do are under way
 	retired  bool                   // it gets no new locks, and ends after the last one
 
+	labelChanges []string // see changeLabel
+
 	used    driver.Instant     // when it was last chosen for a Take
 	dialing bool               // it has not reached the server yet
 	waiters map[string]*waiter // by the lock's name

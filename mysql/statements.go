@@ -54,6 +54,7 @@ func unanswered(cause error, requests []request) []driver.Answer {
 // exchange sends the requests as one statement.
 func (s *session) exchange(requests []request, expressions []string) []driver.Answer {
 	defer s.freeStray()
+	defer s.sendLabelChanges()
 	values, sent, err := s.query(expressions...)
 	if err != nil { // the server may still have carried out some of them
 		return unanswered(err, requests)

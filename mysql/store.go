@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/storekit/label"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -93,6 +94,9 @@ func (s *Store) Do(ctx context.Context, claims []*driver.Claim) {
 // itself.
 func (s *Store) route(c *driver.Claim) (*session, request) {
 	r := request{claim: c, op: c.Op, queue: c.Queue, name: lockName(s.prefix, c.Name), claimState: claimState{id: c.ID, owner: c.Owner, lost: c.Lost}}
+	if c.Publish && c.Op == driver.Take {
+		r.label = label.Encode(r.name, c)
+	}
 	if c.Keep > 0 {
 		r.op = driver.Renew
 	}

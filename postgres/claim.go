@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -19,6 +20,9 @@ type claimState struct {
 	place    bool // it is the queue's lock of a waiter that polls, so its loss harms nobody
 	waited   bool // a waiter got it, so others are likely to be queued
 	lost     func(error)
+
+	published atomic.Bool // publishLabel has sent its statement
+	label     string      // under the session's turn: the numbers that it may have locked, as an SQL array
 
 	// The rest is under s.mu.
 

@@ -17,19 +17,22 @@ import (
 var _ driver.Inspector = (*store)(nil)
 
 // The server knows only the numbers of locks and their sessions: no names, no owners, and
-// not since when a session has a lock.
+// not since when a session has a lock. Leaders add a label: see label.go.
 
 // advisoryLocksSQL finds the sessions with advisory locks in this database, those of other
 // programs included. The server shows a user neither the start nor the address of another's.
 const advisoryLocksSQL = `SELECT l.classid::bigint << 32 | l.objid::bigint, l.granted::text, l.pid::text,
-		extract(epoch FROM a.backend_start)::text, coalesce(host(a.client_addr), CASE WHEN a.backend_start IS NULL THEN 'a hidden address' ELSE 'a local socket' END), coalesce(a.application_name, '')
+		extract(epoch FROM a.backend_start)::text, coalesce(host(a.client_addr), CASE WHEN a.backend_start IS NULL THEN 'a hidden address' ELSE 'a local socket' END), coalesce(a.application_name, ''), l.objsubid::text
 	FROM pg_locks l JOIN pg_stat_activity a USING (pid)
-	WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND l.mode IN ('ExclusiveLock', 'ShareLock') AND l.database = ` + thisDatabase
+	WHERE l.locktype = 'advisory' AND (l.objsubid = 1 AND l.mode IN ('ExclusiveLock', 'ShareLock') OR ` + isLabel + `) AND l.database = ` + thisDatabase
+
+const isLabel = "l.objsubid = 2 AND l.mode = 'ShareLock' AND l.classid::bigint >> 31 = 1"
 
 // lockRow is a session that has a lock or waits for it.
 type lockRow struct {
 	key     int64
 	granted bool
+	pid     string
 	driver.Entry
 }
 
@@ -38,11 +41,21 @@ func (st *store) queryLocks(ctx context.Context, sql string, params ...string) (
 	var all []lockRow
 	err := st.withConn(ctx, func(c *pgconn.PgConn) error {
 		rows, err := query(ctx, c, sql, params...)
+		labels := make(map[string][]int64) // by process
 		for _, row := range rows {
-			f := lockRow{granted: row[1] == "true"}
+			if number, _ := strconv.ParseInt(row[0], 10, 64); row[6] == "2" {
+				labels[row[2]] = append(labels[row[2]], number)
+			}
+		}
+		for _, row := range rows {
+			if row[6] == "2" {
+				continue
+			}
+			f := lockRow{granted: row[1] == "true", pid: row[2]}
 			f.key, _ = strconv.ParseInt(row[0], 10, 64)
 			f.Name, f.ID, f.Left = Key(f.key), row[2]+" "+row[3], ttlOfApplication(row[5])
 			f.Client = fmt.Sprintf("%s, process %s of the server, %s", row[4], row[2], cmp.Or(row[5], "no name"))
+			decodeLabel(f.key, labels[f.pid], &f.Entry)
 			all = append(all, f)
 		}
 		return err
@@ -53,7 +66,7 @@ func (st *store) queryLocks(ctx context.Context, sql string, params ...string) (
 // Inspect implements [driver.Inspector]. The waiters are in no particular order.
 func (st *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
 	key := lockKey(st.o.Prefix, name)
-	sessions, err := st.queryLocks(ctx, advisoryLocksSQL+" AND ("+matchesKey("$1")+" OR "+matchesKey("$2")+")", strconv.FormatInt(key, 10), strconv.FormatInt(queueKey(key), 10))
+	sessions, err := st.queryLocks(ctx, advisoryLocksSQL+" AND ("+matchesKey("$1")+" OR "+matchesKey("$2")+" OR "+isLabel+")", strconv.FormatInt(key, 10), strconv.FormatInt(queueKey(key), 10))
 	if err != nil {
 		return nil, err
 	}
@@ -61,10 +74,10 @@ func (st *store) Inspect(ctx context.Context, name string) ([]driver.Entry, erro
 	seen := make(map[string]bool) // a waiter may be in the lock's queue and in that of the second lock
 	slices.SortStableFunc(sessions, func(a, b lockRow) int { return cmp.Compare(b.holds(key), a.holds(key)) })
 	for _, s := range sessions {
-		if seen[s.ID] {
+		if seen[s.pid] {
 			continue
 		}
-		seen[s.ID] = true
+		seen[s.pid] = true
 		if s.Name, s.Waits = name, s.holds(key) == 0; s.Waits {
 			s.Left = 0
 		}
@@ -110,6 +123,16 @@ func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry
 func (st *store) Revoke(ctx context.Context, e driver.Entry) error {
 	key := lockKey(st.o.Prefix, e.Name)
 	pid, began, _ := strings.Cut(e.ID, " ")
+	began, term, _ := strings.Cut(began, " ")
+	if term != "" { // the session may lead a later term by now
+		now, err := st.Inspect(ctx, e.Name)
+		if err != nil {
+			return err
+		}
+		if len(now) == 0 || now[0].ID != e.ID {
+			return driver.ErrTaken
+		}
+	}
 	return st.withConn(ctx, func(c *pgconn.PgConn) error {
 		rows, err := query(ctx, c, `SELECT count(*)::text, CASE WHEN count(*) = 1 AND bool_or(`+matchesKey("$1")+`) THEN pg_terminate_backend($2::int)::text ELSE bool_or(`+matchesKey("$1")+`)::text END
 			FROM pg_locks l JOIN pg_stat_activity a USING (pid)

@@ -28,7 +28,12 @@ func margin(ttl time.Duration) time.Duration { return clock.Drift(ttl) + slack }
 // renew confirms each session once.
 func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
 	on := func(c *driver.Claim) *session { return c.Data.(*claimState).s }
-	sessionpool.Each(claims, on, func(s *session, cs []*driver.Claim) { s.renew(ctx, cs) })
+	sessionpool.Each(claims, on, func(s *session, cs []*driver.Claim) {
+		s.renew(ctx, cs)
+		for _, c := range cs {
+			s.publishLabel(ctx, c)
+		}
+	})
 }
 
 // renew confirms the session, and answers for its locks.

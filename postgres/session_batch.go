@@ -113,6 +113,11 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 	if len(replicated) > 0 {
 		s.st.standby.awaitTokens(ctx, replicated)
 	}
+	for _, c := range claims {
+		if c.Op == driver.Take {
+			s.publishLabel(ctx, c)
+		}
+	}
 	if len(held) > 0 {
 		s.setHolderTTLs(ctx, held)
 	}
@@ -188,6 +193,7 @@ func (s *session) writeLocks(states []*claimState) {
 		}
 		states = states[n:]
 	}
+	s.writeUnlockLabels(s.x.claims)
 }
 
 // addEach adds a parameter: a number, or an array of numbers for several states.

@@ -81,6 +81,7 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 	if cs, granted := c.Data.(*claimState); granted {
 		cs.answer(c, nil)
 		st.standby.awaitTokens(ctx, []*driver.Claim{c})
+		cs.s.publishLabel(ctx, c)
 	}
 	if c.State != driver.Granted {
 		c.Answer = before

@@ -37,6 +37,12 @@ func Watch(ctx context.Context, l lock.Locker, name string, changed func()) erro
 	return e.WatchHolders(ctx, name, changed)
 }
 
+// Publish returns the Option that sets [driver.Claim].Publish. It comes from another Option, not
+// from a Locker, so that it works through any wrapper.
+func Publish() lock.Option {
+	return lock.NoRenew().(interface{ Publish() lock.Option }).Publish()
+}
+
 func find(ctx context.Context, l lock.Locker) (engine, error) {
 	for l != nil && ctx != nil {
 		if e, ok := l.(engine); ok {

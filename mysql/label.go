@@ -1,0 +1,73 @@
+package mysql
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/label"
+)
+
+// A leader's connection shows its [label] as a named lock for each bit that is set. Without further
+// rights a user can neither list locks nor see anything else of another user's connection, but
+// can ask who has a lock of a given name.
+
+// labelBit returns the name of the lock for a bit of a label, up to the connection's id. The id
+// keeps a leader's bits apart from those that the one before has not released yet.
+func labelBit(name string, bit int) string {
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("interlock-label/%x/%d/", sum[:10], bit)
+}
+
+// changeLabel adds calls, such as "RELEASE_LOCK(%s)", for the bits of a label to those that
+// sendLabelChanges makes. s.mu is held.
+func (s *session) changeLabel(call, name string, encoded []byte) {
+	for bit := range 8 * len(encoded) {
+		if encoded[bit/8]&(0x80>>(bit%8)) != 0 {
+			s.labelChanges = append(s.labelChanges, fmt.Sprintf(call, "CONCAT('"+labelBit(name, bit)+"', CONNECTION_ID())"))
+		}
+	}
+}
+
+// sendLabelChanges follows the statement that took or released the leaders' locks. The caller
+// has the turn.
+func (s *session) sendLabelChanges() {
+	s.mu.Lock()
+	calls := s.labelChanges
+	s.labelChanges = nil
+	s.mu.Unlock()
+	if len(calls) == 0 {
+		return
+	}
+	// One column, since their number is limited.
+	if _, _, err := s.query("LENGTH(CONCAT_WS('', " + strings.Join(calls, ", ") + "))"); err != nil {
+		s.retire() // stale bits end with the connection
+	}
+}
+
+// readLabel completes the entry of the connection that has the named lock, if it shows a label.
+func (c *conn) readLabel(ctx context.Context, name string, connection int64, e *driver.Entry) error {
+	read := func(n int) ([]byte, error) {
+		names := make([]string, 8*n)
+		for bit := range names {
+			names[bit] = labelBit(name, bit) + strconv.FormatInt(connection, 10)
+		}
+		holders, err := c.holdersOf(ctx, names...)
+		encoded := make([]byte, n)
+		for bit, holder := range holders {
+			if holder == connection {
+				encoded[bit/8] |= 0x80 >> (bit % 8)
+			}
+		}
+		return encoded, err
+	}
+	encoded, err := read(label.HeaderLen)
+	if err == nil && label.Len(encoded) > 0 {
+		encoded, err = read(label.Len(encoded))
+	}
+	label.Decode(name, encoded, e)
+	return err
+}
