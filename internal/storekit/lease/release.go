@@ -21,7 +21,8 @@ func (e *edit) release(c *driver.Claim) driver.Answer {
 		e.Waiters, e.changed = slices.Delete(e.Waiters, i, i+1), true
 		return driver.Answer{State: driver.Gone}
 	}
-	e.changed = e.changed || indexOf(e.expired, c.ID) >= 0
+	// An entry that is missing early may have been removed by a write that a failover will lose.
+	e.changed = e.changed || indexOf(e.expired, c.ID) >= 0 || stateOf(c).confirmed.Load() > e.earliest
 	e.voidLateWrite(stateOf(c))
 	return driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 }
