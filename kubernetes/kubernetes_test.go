@@ -160,6 +160,8 @@ func TestCluster_Extra(t *testing.T) {
 	t.Run("kubectl", c.kubectl)
 	t.Run("late update of a deleted Lease", c.lateUpdate)
 	t.Run("sweep", c.sweep)
+	t.Run("records", c.records)
+	t.Run("watch", c.watchHolders)
 	t.Run("user's client", c.usersClient)
 	t.Run("dead connection", c.deadConnection)
 	t.Run("refusals", c.refusals)

@@ -32,7 +32,8 @@ func testDatabase(t *testing.T, d *database) {
 	tests := map[string]func(*testing.T){
 		"concurrent create": d.concurrentCreate, "schema": d.schema, "doctor": d.doctor, "full pool": d.fullPool,
 		"old dump": d.oldDump, "sweep": d.sweep, "long MinHold": d.longMinHold, "list": d.list, "dropped table": d.droppedTable,
-		"batch of renewals": d.batchOfRenewals,
+		"batch of renewals": d.batchOfRenewals, "sweep after jobs": d.sweepAfterJobs, "longest record key": d.longestRecordKey,
+		"malformed record": d.malformedRecord, "tickets of one table": d.ticketsOfOneTable,
 	}
 	if d.server != nil {
 		tests["rights"], tests["reserve after restart"] = d.rights, d.reserveAfterRestart
