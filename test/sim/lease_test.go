@@ -24,14 +24,15 @@ type records struct {
 	mu       sync.Mutex
 	revision int64
 	byKey    map[string]lease.Snapshot
-	changed  chan struct{} // closed by the next write
+	keep     map[string]time.Time // KeepUntil, by version
+	changed  chan struct{}        // closed by the next write
 
 	// standby has the records as they were when the synchronous standby was cut off; nil while it is not.
 	standby map[string]lease.Snapshot
 }
 
 func newRecords(resolution time.Duration) *records {
-	return &records{resolution: resolution, byKey: map[string]lease.Snapshot{}, changed: make(chan struct{})}
+	return &records{resolution: resolution, byKey: map[string]lease.Snapshot{}, keep: map[string]time.Time{}, changed: make(chan struct{})}
 }
 
 func (r *records) now() time.Time { return time.Now().Truncate(r.resolution) }
@@ -69,7 +70,7 @@ func (r *records) write(changes []lease.Change) commit {
 		if r.flaw == "a deleted record restarts its tokens" {
 			s.Floor = 0
 		}
-		r.byKey[c.Key], receipts[i].Version = s, s.Version
+		r.byKey[c.Key], r.keep[s.Version], receipts[i].Version = s, c.KeepUntil, s.Version
 		if r.resolution == time.Second { // as on Kubernetes
 			receipts[i].Now = r.now()
 		}
@@ -81,12 +82,13 @@ func (r *records) write(changes []lease.Change) commit {
 
 func (r *records) Close() error { return nil }
 
-// deleteUnused is a sweep without any retention.
+// deleteUnused is a sweep without the hour of retention. It spares what is to be kept for longer.
 func (r *records) deleteUnused() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key, s := range r.byKey {
-		if live, _ := expect.LiveEntries(s.Data); len(live) == 0 {
+		kept := time.Until(r.keep[s.Version]) > 24*time.Hour && r.flaw != jobFlaw+"a sweep removes records"
+		if live, _ := expect.LiveEntries(s.Data); len(live) == 0 && !kept {
 			delete(r.byKey, key)
 		}
 	}
@@ -152,7 +154,9 @@ func (r remoteRecords) Write(ctx context.Context, changes []lease.Change) ([]lea
 	}
 	c, err := roundTrip(ctx, r.w, 1, func() (commit, error) { return r.write(changes), nil })
 	receipts := c.receipts
-	if err == nil && !c.replicated && r.flaw != "a write is confirmed without the standby" {
+	trusted := c.replicated || r.flaw == "a write is confirmed without the standby" ||
+		r.flaw == jobFlaw+"a record is confirmed without the standby" && changes[0].Key == lease.SuccessKey("", jobName)
+	if err == nil && !trusted {
 		if r.w.chance(50) { // somebody ends the wait early
 			return nil, driver.ErrUnavailable
 		}
@@ -216,10 +220,12 @@ func TestLeaseSimulator(t *testing.T) { simulate(t, leaseStores) }
 
 func TestLeaseSimulatorFinds_Long(t *testing.T) {
 	for flaw, says := range map[string]string{
-		"a write ignores the version":              "hold|token|is free, and|one slot|no longer held",
-		"a write is confirmed without the standby": "hold|token|one slot",
-		"a deleted record restarts its tokens":     "token",
-		"the clock is coarser than it says":        "hold|token|one slot",
+		"a write ignores the version":                         "hold|token|is free, and|one slot|no longer held",
+		"a write is confirmed without the standby":            "hold|token|one slot",
+		"a deleted record restarts its tokens":                "token",
+		"the clock is coarser than it says":                   "hold|token|one slot",
+		jobFlaw + "a sweep removes records":                   string(RuleOnce + "|" + RuleRecord),
+		jobFlaw + "a record is confirmed without the standby": string(RuleOnce + "|" + RuleRecord),
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			n, w := play(t, leaseStores, flaw, 0, time.Now().Add(3*time.Minute))
