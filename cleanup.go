@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -19,6 +20,8 @@ import (
 type freeing struct {
 	h     *Handle
 	trust driver.Instant // the end of trust in the lock
+
+	revoked atomic.Bool // Release has revoked the resumed claim: see resume_release.go
 
 	mu    sync.Mutex
 	late  bool     // the lock ended by our clocks, so work may still run under it
@@ -114,8 +117,7 @@ func (f *freeing) another() *attempt {
 // send makes the attempt a. See start for ctx.
 func (f *freeing) send(ctx context.Context, a *attempt) {
 	h, l := f.h, f.h.l
-	if h.mustStay() {
-		f.leave(a)
+	if h.ticket != "" && f.sendResumed(a) {
 		return
 	}
 	a.Claim = h.claim(driver.Free, max(h.TTL(), h.settings.ttl)) // a late copy of a Take has the first TTL
@@ -167,7 +169,7 @@ func (f *freeing) landed(c *driver.Claim) {
 	if c.State == driver.Gone || c.State == driver.Held {
 		// If there is an error, the lock was gone before. That is a loss, unless an earlier
 		// attempt may have freed it, or its time has run out.
-		if c.Err != nil && h.wasHeld() && a == &f.first && !f.trust.Reached(driver.Now()) {
+		if c.Err != nil && h.wasHeld() && a == &f.first && !f.revoked.Load() && !f.trust.Reached(driver.Now()) {
 			f.err = lostError(h.name, CauseTaken, c.Err)
 		}
 		a.err = f.err

@@ -20,11 +20,12 @@ import (
 type partitioned struct {
 	*memory.Store
 	prefix atomic.Pointer[string] // requests for names with it get no answer
+	noFree atomic.Bool            // nor does any Free
 }
 
 func (p *partitioned) drops(c *driver.Claim) bool {
 	prefix := p.prefix.Load()
-	return prefix != nil && strings.HasPrefix(c.Name, *prefix)
+	return prefix != nil && strings.HasPrefix(c.Name, *prefix) || c.Op == driver.Free && p.noFree.Load()
 }
 
 func (p *partitioned) Do(ctx context.Context, claims []*driver.Claim) {
@@ -36,6 +37,13 @@ func (p *partitioned) Detach(ctx context.Context, c *driver.Claim) {
 	if !p.drops(c) && ctx.Err() == nil {
 		p.Store.Detach(ctx, c)
 	}
+}
+
+func (p *partitioned) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	if p.drops(&driver.Claim{Name: name}) {
+		return nil, driver.ErrUnavailable
+	}
+	return p.Store.Inspect(ctx, name)
 }
 
 // pipeline is a store, and the ticket of its lock "deploy", which was detached for an hour.
@@ -171,6 +179,22 @@ func TestResume_OnlyReleaseFreesTheLock(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRelease_NoResumeWhileItsFreeMayArrive(t *testing.T) {
+	testPipeline(t, func(t *testing.T, p *pipeline) {
+		l, conn := p.process()
+		h := p.resume(l)
+		conn.noFree.Store(true)
+		p.want("Release", h.Release(t.Context()), lock.ErrUnavailable)
+		conn.prefix.Store(new(""))
+		time.Sleep(lock.DefaultTTL)
+		p.wantLocks("deploy")
+		next, _ := p.process()
+		_, err := lock.Resume(t.Context(), next, p.ticket)
+		p.want("Resume", err, lock.ErrLost)
+		p.wantLocks()
+	})
 }
 
 func TestResume_WaitsForTheTicketWithMaxWait(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 //
 //   - A Handle of a detachable lock is trusted only while its resume lock is. So one process
 //     works under a ticket at a time, and a dead one blocks the ticket for one TTL.
-//   - A resumed claim gets a Free only under the resume lock, or after it was revoked: by
-//     then it might otherwise belong to another process.
+//   - A resumed claim gets a Free only after it was revoked under the resume lock: see
+//     resume_release.go.
 
 // resumeLockPrefix begins the name of a resume lock.
 const resumeLockPrefix = "interlock-resume:"
@@ -48,7 +48,7 @@ func Resume(ctx context.Context, l Locker, ticket string, opts ...Option) (*Hand
 	}
 	return o.enter(ctx, "resume", t.name, opts, func(ctx context.Context, _ string, s *settings) (*Handle, error) {
 		h, err := o.resume(ctx, t, ticket, *s)
-		if errors.Is(err, ErrLost) && t.address != 0 && o.setup.address != 0 && t.address != o.setup.address {
+		if ctx.Err() == nil && errors.Is(err, ErrLost) && t.address != 0 && o.setup.address != 0 && t.address != o.setup.address {
 			err = fmt.Errorf("%w; the ticket was made with another host or path in the URL: check that this is the same store", err)
 		}
 		return h, err
@@ -68,6 +68,9 @@ func (l *locker) resume(ctx context.Context, t *ticket, text string, s settings)
 	}
 	if err == nil {
 		return h, nil
+	}
+	if ctx.Err() == nil && errors.Is(err, ErrUnavailable) && errors.Is(err, ErrLost) {
+		err = errRanOut // only the resume lock was lost, so the ticket must not look stale
 	}
 	// This frees the resume lock, and the lock itself only if it was revoked.
 	a, _ := h.free(false).start(background)
@@ -125,27 +128,6 @@ func (h *Handle) resumeLockLoss(now driver.Instant) *LostError {
 		return nil
 	}
 	return &LostError{Name: h.name, Cause: lost.Cause} // without its Err: h itself was not revoked
-}
-
-// mustStay reports whether the claim is a resumed one that must not get a Free.
-func (h *Handle) mustStay() bool {
-	if h.ticket == "" {
-		return false
-	}
-	h.mu.Lock()
-	ended := h.ended
-	h.mu.Unlock()
-	switch {
-	case errors.Is(ended, driver.ErrRevoked):
-		return false
-	case ended != ErrReleased || h.unused.Load(): //nolint:errorlint // only Release ends a Handle with it bare
-		return true
-	}
-	lost := h.resumeLockLoss(driver.Now())
-	if lost != nil {
-		h.takenBefore(lost)
-	}
-	return lost != nil
 }
 
 // freeRevoked frees a detachable lock that Break has revoked, unless a process works under it.

@@ -11,6 +11,8 @@ import "context"
 // Renew does: Granted, Gone or Unknown. Neither shortens the lock, changes its token, or takes
 // a lock that is gone. ctx is a user's: obey it.
 type Detacher interface {
+	Inspector // a resumed claim is revoked before its Free
+
 	// Detach makes a granted claim last for at least c.TTL from now, whatever becomes of this
 	// process, its connections and the Store. c.TTL is within the Guarantees, and a multiple
 	// of Traits.TTLStep. Renewals that were sent before may still be under way. Afterwards

@@ -1,0 +1,78 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// Every process that resumes a ticket has the same claim, so a Free that arrives late could end
+// the lock under the next one. A late Revoke is harmless: it keeps others out until the holder
+// knows. So Release first revokes the claim. Once that is confirmed under the resume lock, no
+// other process has the claim or can get it, and the Free may arrive at any time.
+
+// sendResumed makes the attempt a for a resumed claim, unless that needs only a Free.
+func (f *freeing) sendResumed(a *attempt) (made bool) {
+	h := f.h
+	h.mu.Lock()
+	ended := h.ended
+	h.mu.Unlock()
+	switch {
+	case f.revoked.Load() || errors.Is(ended, driver.ErrRevoked):
+		return false
+	case ended != ErrReleased || h.unused.Load() || !f.hasResumeLock(): //nolint:errorlint // only Release ends a Handle with it bare
+		f.leave(a)
+	default:
+		go f.revokeAndFree(a)
+	}
+	return true
+}
+
+// hasResumeLock reports whether the resume lock still holds. If not, Release returns its loss.
+func (f *freeing) hasResumeLock() bool {
+	lost := f.h.resumeLockLoss(driver.Now())
+	if lost != nil {
+		f.h.takenBefore(lost)
+	}
+	return lost == nil
+}
+
+func (f *freeing) revokeAndFree(a *attempt) {
+	h, sent := f.h, driver.Now()
+	err := h.l.asideUntil(h.l.life, h.l.life, func(ctx context.Context) error { return h.revoke(ctx, a == &f.first) })
+	switch {
+	case errors.Is(err, driver.ErrRevoked): // by Break
+		h.takenBefore(lostError(h.name, CauseTaken, err))
+	case errors.Is(err, driver.ErrTaken):
+		f.landed(&driver.Claim{Sent: sent, Answer: driver.Answer{State: driver.Gone, Err: err}})
+		return
+	case err != nil:
+		f.landed(&driver.Claim{Sent: sent, Answer: driver.Answer{Err: err}})
+		return
+	}
+	if !f.hasResumeLock() {
+		f.leave(a)
+		return
+	}
+	f.revoked.Store(true)
+	f.send(background, a)
+}
+
+// revoke revokes the claim of h. It returns driver.ErrTaken if that is gone, and in the first
+// attempt driver.ErrRevoked if somebody else has revoked it.
+func (h *Handle) revoke(ctx context.Context, first bool) error {
+	entries, err := h.l.detacher.Inspect(ctx, h.name)
+	i := slices.IndexFunc(entries, func(e Entry) bool { return !e.Waits && strings.HasPrefix(e.ID, h.id) })
+	switch {
+	case err != nil:
+		return err
+	case i < 0:
+		return driver.ErrTaken
+	case entries[i].Lost && first:
+		return driver.ErrRevoked
+	}
+	return h.l.detacher.Revoke(ctx, entries[i])
+}
