@@ -8,6 +8,7 @@ require (
 	github.com/interlock-go/lock v0.0.0-20261226060043-54926ffc7afc
 	github.com/interlock-go/lock/internal/testrig/torture v0.0.0-20261226060043-54926ffc7afc
 	github.com/interlock-go/lock/mysql v0.0.0-20261226060043-54926ffc7afc
+	github.com/netresearch/go-cron v0.19.0
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
@@ -59,7 +60,6 @@ require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/pgx/v5 v5.13.0 // indirect
 	github.com/jackc/puddle/v2 v2.2.3 // indirect
-	github.com/netresearch/go-cron v0.19.0
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
 	go.etcd.io/etcd/api/v3 v3.7.4 // indirect
 	go.etcd.io/etcd/client/pkg/v3 v3.7.4 // indirect

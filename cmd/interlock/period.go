@@ -72,7 +72,7 @@ func parsePeriod(s string, now time.Time) (period, error) {
 	if err := p.parseFields(fields); err != nil {
 		return period{}, err
 	}
-	if p.next(now).IsZero() {
+	if p.wall.Minute == 0 || p.wall.Hour == 0 || p.next(now).IsZero() { // Searching for an empty list takes seconds.
 		return period{}, errors.New("the cron expression matches no date")
 	}
 	if !hasZone && !p.sameInZoneOf(now) {
@@ -191,11 +191,7 @@ func (p *period) at(f timeFlag) time.Time {
 		return p.latest(time.Now())
 	}
 	if f.noOffset {
-		wall := t
-		t = time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), p.zone)
-		if t.Add(offsetAt(t)).Before(wall) { // The clock skips it, and Date chose a time before the change.
-			_, t = t.ZoneBounds()
-		}
+		t = firstReading(t, p.zone)
 	}
 	if f.dateOnly {
 		if first := p.next(t.Add(-1)); first.In(p.zone).Format(time.DateOnly) == f.t.Format(time.DateOnly) {
@@ -203,6 +199,21 @@ func (p *period) at(f timeFlag) time.Time {
 		}
 	}
 	return p.latest(t)
+}
+
+// firstReading returns the first moment at which the clock in zone has reached wall, which is
+// given in UTC. time.Date does not say which time it chooses at a change of the clock.
+func firstReading(wall time.Time, zone *time.Location) time.Time {
+	before := wall.Add(-24 * time.Hour).In(zone)
+	t := wall.Add(-offsetAt(before))
+	if offsetAt(t.In(zone)) == offsetAt(before) {
+		return t
+	}
+	change, _ := t.In(zone).ZoneBounds()
+	if t = wall.Add(-offsetAt(change)); t.Before(change) {
+		return change
+	}
+	return t
 }
 
 func offsetAt(t time.Time) time.Duration {
