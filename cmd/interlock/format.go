@@ -3,8 +3,10 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -68,4 +70,27 @@ func short(d time.Duration) string {
 		return fmt.Sprintf("%dh%02dm", int(d.Hours()), int(d.Minutes())%60)
 	}
 	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
+}
+
+// describePeriod names a period by its scheduled time, and says how long ago that was.
+func describePeriod(scheduled, now time.Time) string {
+	text := "the period of " + periodText(scheduled)
+	if scheduled.After(now) {
+		return text + " (in " + short(scheduled.Sub(now)) + ")"
+	}
+	return text + " (" + short(now.Sub(scheduled)) + " ago)"
+}
+
+var unquotedWord = regexp.MustCompile(`^[\w.:/@+,][\w.:/@+,=-]*$`)
+
+// shellWord returns a name as the last argument of a command that the user can paste, or
+// "NAME" if the name cannot be shown as it is.
+func shellWord(name string) string {
+	switch {
+	case plainText(name) != name:
+		return "NAME"
+	case unquotedWord.MatchString(name):
+		return name
+	}
+	return "-- '" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }

@@ -65,12 +65,29 @@ func isHeld(all []lock.Entry) bool { return len(all) > 0 && !all[0].Waits }
 // entryLine is an entry as JSON.
 type entryLine struct {
 	Name   string     `json:"name"`
-	State  string     `json:"state"` // held, broken or waits; watch also has free, and unknown if the store does not answer
+	State  string     `json:"state"` // held, broken or waits; watch and status also have free, and watch unknown if the store does not answer
 	Owner  string     `json:"owner,omitempty"`
 	Client string     `json:"client,omitempty"`
 	Since  *time.Time `json:"since,omitempty"`
 	Left   float64    `json:"left_seconds,omitempty"`
 	Token  int64      `json:"token,omitempty"`
+
+	Detachable bool `json:"detachable,omitempty"`
+
+	// Only status sets these.
+	LastSuccess time.Time `json:"last_success,omitzero"`
+	Job         string    `json:"job,omitempty"`
+}
+
+func lineOf(e lock.Entry) entryLine {
+	l := entryLine{
+		Name: withoutPassword(e.Name), State: stateOf(e), Owner: withoutPassword(e.Owner), Client: e.Client,
+		Left: e.Left.Seconds(), Token: e.Token, Detachable: e.Detachable,
+	}
+	if !e.Since.IsZero() {
+		l.Since = &e.Since
+	}
+	return l
 }
 
 func stateOf(e lock.Entry) string {
@@ -89,11 +106,7 @@ func (o *inspectFlags) show(w io.Writer, all []lock.Entry) error {
 		lines := bufio.NewWriter(w)
 		out := json.NewEncoder(lines)
 		for _, e := range all {
-			l := entryLine{Name: withoutPassword(e.Name), State: stateOf(e), Owner: withoutPassword(e.Owner), Client: e.Client, Left: e.Left.Seconds(), Token: e.Token}
-			if !e.Since.IsZero() {
-				l.Since = &e.Since
-			}
-			if err := out.Encode(l); err != nil {
+			if err := out.Encode(lineOf(e)); err != nil {
 				return err
 			}
 		}
@@ -114,7 +127,11 @@ func (o *inspectFlags) show(w io.Writer, all []lock.Entry) error {
 		if owner == "" {
 			owner = e.Client
 		}
-		rows = append(rows, []string{plainText(e.Name), stateOf(e), plainText(owner), since, left})
+		state := stateOf(e)
+		if e.Detachable {
+			state += " (ticket)"
+		}
+		rows = append(rows, []string{plainText(e.Name), state, plainText(owner), since, left})
 	}
 	width := 0
 	if f, ok := w.(*os.File); ok {
@@ -130,7 +147,7 @@ func oneName(cmd *cobra.Command, args []string) error {
 	case 0:
 		return misuse{cmd, errors.New("missing lock name")}
 	case 1:
-		return nil
+		return notURL(cmd, args)
 	}
 	return misuse{cmd, fmt.Errorf("expected one lock name, got %d arguments", len(args))}
 }

@@ -2,56 +2,203 @@ package main
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/once"
 )
 
-// exitFree is the exit code if nobody has the lock.
-const exitFree = 1
+const (
+	exitFree    = 1 // nobody has the lock
+	exitOverdue = 2 // the job needs attention; monitoring plugins use 2 for "critical"
+)
 
-const statusLong = `Status shows the holders and waiters of the lock NAME. It is read-only.
+const (
+	// toleratedSkew is how far a record may be ahead of this host's clock without a warning.
+	toleratedSkew = time.Minute
+	// optionalRecordTimeout limits the wait for a record on which the exit code does not depend.
+	optionalRecordTimeout = 5 * time.Second
+)
+
+const statusLong = `Status shows the holders and waiters of the lock NAME, and the last period in which
+"interlock run --once-per" succeeded. It is read-only.
 
 SINCE is the time since the owner requested the lock, including any wait. ENDS IN is the
 time until the lock expires unless it is renewed. A dead holder's lock expires without
-help; "interlock watch NAME" shows whether a lock is being renewed.
+help; "interlock watch NAME" shows whether a lock is being renewed. A lock that is marked
+"(ticket)" may outlive its owner's process.
+
+With --once-per and --overdue, the exit code describes the job instead of the lock. The job
+is overdue if a period began at least --overdue ago, and neither it nor a later one has
+succeeded.
 
 Exit codes:
 
-      0  held
+      0  held; with --overdue: the job is up to date
       1  not held
+      2  with --overdue: the job is overdue, has never succeeded, or its record is
+         more than a minute in the future
      64  invalid arguments or URL, or unsupported by the store
      69  store unavailable, or access denied`
 
+type statusFlags struct {
+	inspectFlags
+
+	period  period
+	overdue time.Duration
+}
+
 func newStatus(code *int) *cobra.Command {
-	var o inspectFlags
+	var o statusFlags
 	cmd := &cobra.Command{
-		Use:     "status [flags] NAME",
-		Short:   "Show a lock's holders and waiters",
-		Long:    statusLong,
-		Example: "  interlock status nightly-report\n  interlock status --json nightly-report | jq -r .owner",
-		Args:    oneName,
+		Use:   "status [flags] NAME",
+		Short: "Show a lock's holders and waiters, and a job's last success",
+		Long:  statusLong,
+		Example: "  interlock status nightly-report\n  interlock status --json nightly-report | jq -r .owner\n" +
+			"  interlock status --once-per 'CRON_TZ=UTC 0 3 * * *' --overdue 2h nightly-report",
+		Args: oneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if o.period.isSet() != cmd.Flags().Changed("overdue") {
+				return misuse{cmd, errors.New("--once-per and --overdue go together, as in --once-per 1h --overdue 10m")}
+			}
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
-				all, err := inspect(ctx, l, args[0])
-				switch {
-				case err != nil:
-					return 0, err
-				case len(all) == 0 && !o.json:
-					fmt.Fprintf(cmd.OutOrStdout(), "%s is not held\n", plainText(args[0]))
-				case len(all) > 0:
-					err = o.show(cmd.OutOrStdout(), all)
-				}
-				if len(all) == 0 || all[0].Waits {
-					return exitFree, err
-				}
-				return 0, err
+				return o.status(ctx, cmd.OutOrStdout(), l, args[0])
 			})
 			return nil
 		},
 	}
 	o.flags(cmd)
+	cmd.Flags().Var(&o.period, "once-per", "the job's period, as given to run")
+	cmd.Flags().Func("overdue", "exit with 2 if a period has not succeeded this `duration` after its start", func(s string) (err error) {
+		if o.overdue, err = parseDays(s); err != nil || o.overdue < 0 {
+			return errors.New("expected a duration such as 30m or 2d")
+		}
+		return nil
+	})
 	return cmd
+}
+
+func (o *statusFlags) status(ctx context.Context, w io.Writer, l lock.Locker, name string) (int, error) {
+	all, err := inspect(ctx, l, name)
+	if err != nil {
+		return 0, err
+	}
+	last, err := o.readRecord(ctx, l, name)
+	if err != nil {
+		return 0, err
+	}
+	state := o.stateAt(time.Now(), name, last)
+	if o.json {
+		err = state.writeJSON(w, all)
+	} else {
+		if len(all) == 0 {
+			_, err = fmt.Fprintf(w, "%s is not held\n", plainText(name))
+		} else {
+			err = o.show(w, all)
+		}
+		fmt.Fprint(w, state.text())
+	}
+	switch {
+	case o.period.isSet() && state.verdict != jobOK:
+		return exitOverdue, err
+	case o.period.isSet() || isHeld(all):
+		return 0, err
+	}
+	return exitFree, err
+}
+
+// readRecord fails only with --overdue: a user who may inspect locks need not be allowed to
+// read records.
+func (o *statusFlags) readRecord(ctx context.Context, l lock.Locker, name string) (time.Time, error) {
+	if o.period.isSet() {
+		return lastSuccess(ctx, l, name, attemptTimeout)
+	}
+	last, err := lastSuccess(ctx, l, name, optionalRecordTimeout)
+	switch {
+	case err == nil, ctx.Err() != nil, errors.Is(err, lock.ErrUnsupported):
+	case errors.Is(err, lock.ErrRefused) && !isTerminal(os.Stderr): // Scripts that know nothing of records stay silent.
+	default:
+		newReporter(false, false).warn("record", "the last success is unknown: "+err.Error())
+	}
+	return last, nil
+}
+
+func lastSuccess(ctx context.Context, l lock.Locker, name string, timeout time.Duration) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return once.Last(ctx, l, name)
+}
+
+// The values of "job" in JSON. Only jobFuture appears without --overdue.
+const (
+	jobOK      = "ok"
+	jobOverdue = "overdue"
+	jobNever   = "never"
+	jobFuture  = "future"
+)
+
+// jobState is what a record says about its job.
+type jobState struct {
+	name      string
+	now, last time.Time
+	verdict   string
+	missed    time.Time // the first period after last, if the job is overdue
+}
+
+func (o *statusFlags) stateAt(now time.Time, name string, last time.Time) jobState {
+	s := jobState{name: name, now: now, last: last}
+	switch {
+	case last.Sub(now) > toleratedSkew:
+		s.verdict = jobFuture
+	case !o.period.isSet():
+	case last.IsZero():
+		s.verdict = jobNever
+	case last.Before(o.period.latest(now.Add(-o.overdue))):
+		s.verdict, s.missed = jobOverdue, o.period.next(last)
+	default:
+		s.verdict = jobOK
+	}
+	return s
+}
+
+func (s jobState) text() string {
+	var text string
+	if !s.last.IsZero() {
+		text = "last success: " + describePeriod(s.last, s.now) + "\n"
+	}
+	switch s.verdict {
+	case jobNever:
+		text += "last success: none\n"
+	case jobOverdue:
+		text += "overdue: no success for " + describePeriod(s.missed, s.now) + "\n"
+	case jobFuture:
+		text += "the record is in the future, so all periods until then are skipped; if this host's clock is right, " +
+			"remove the record with: interlock forget " + shellWord(s.name) + "\n"
+	}
+	return text
+}
+
+// writeJSON adds the job to each entry. A free lock has a line only if there is a job to describe.
+func (s jobState) writeJSON(w io.Writer, all []lock.Entry) error {
+	var lines []entryLine
+	for _, e := range all {
+		lines = append(lines, lineOf(e))
+	}
+	if len(all) == 0 && (!s.last.IsZero() || s.verdict != "") {
+		lines = append(lines, entryLine{Name: withoutPassword(s.name), State: "free"})
+	}
+	for _, l := range lines {
+		l.LastSuccess, l.Job = s.last, s.verdict
+		if err := json.NewEncoder(w).Encode(l); err != nil {
+			return err
+		}
+	}
+	return nil
 }
