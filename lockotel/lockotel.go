@@ -22,8 +22,10 @@
 // few classes. An interlock.outcome is "ok", "held", "lost", "unavailable", "canceled" or
 // "error". An interlock.cause is "expired", "taken", "session ended" or "max hold".
 //
-// The program in examples/metrics exports them to Prometheus, and has a dashboard for
-// Grafana.
+// [ObserveJobs] adds a gauge with the last success of scheduled jobs.
+//
+// The program in examples/metrics exports the metrics of locks to Prometheus, and has a
+// dashboard for Grafana.
 //
 // # Spans
 //
@@ -50,7 +52,7 @@ import (
 
 const scope = "github.com/interlock-go/lock/lockotel"
 
-// Options has the settings of Observe. The zero value uses the global providers.
+// Options has the settings of Observe and ObserveJobs. The zero value uses the global providers.
 type Options struct {
 	Tracer trace.TracerProvider // if nil, the global one
 	Meter  metric.MeterProvider // if nil, the global one
