@@ -1,12 +1,12 @@
 // Command cron runs a job once per period, although every host of a service has a timer
-// for it. The hosts' clocks differ, and the job ends at once: without MinHold, a host
-// whose clock is behind would find the lock free and run the job again.
+// for it. The hosts' clocks differ, and the job ends at once, so a host whose clock is behind
+// finds the lock free. The record of package once tells it that the period has succeeded.
 //
 //	go run ./cron
 //	LOCK_URL=redis://localhost:6379 go run ./cron
 //
 // It exits with 1 if the job ran twice in a period, or not at all. If the job is a command,
-// `interlock run --min-hold` does the same.
+// `interlock run --once-per` does the same.
 package main
 
 import (
@@ -21,7 +21,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	_ "github.com/interlock-go/lock/all" // every URL scheme
+	_ "github.com/interlock-go/lock/all" // the URL schemes of the root module
+	"github.com/interlock-go/lock/once"
 )
 
 // schedule has the times of the job, and how much the hosts' clocks differ.
@@ -30,7 +31,6 @@ type schedule struct {
 	periods int
 	skew    time.Duration // between the first host and the last
 	hosts   int
-	minHold time.Duration // more than the skew, and less than the period minus the skew
 }
 
 func main() {
@@ -48,11 +48,7 @@ func run() error {
 	if url == "" {
 		url = "memory://cron"
 	}
-	s := schedule{
-		period: 1500 * time.Millisecond, periods: 3, skew: 200 * time.Millisecond,
-		hosts: 4, minHold: time.Second,
-	}
-	return demo(ctx, os.Stdout, url, s)
+	return demo(ctx, os.Stdout, url, schedule{period: time.Second, periods: 3, skew: 200 * time.Millisecond, hosts: 4})
 }
 
 // demo runs the schedule and prints on which host each period's job ran.
@@ -63,11 +59,11 @@ func demo(ctx context.Context, out io.Writer, url string, s schedule) error {
 		wg  sync.WaitGroup
 	)
 	errs := make([]error, s.hosts)
-	start := time.Now().Add(s.period / 2)
+	start := time.Now().Truncate(s.period).Add(s.period)
 	for i := range s.hosts {
 		name := fmt.Sprintf("host-%d", i+1)
 		// Each host shares only the store with the others.
-		locker, err := lock.Open(ctx, url, lock.Owner(name), lock.TTL(s.period), lock.MinHold(s.minHold))
+		locker, err := lock.Open(ctx, url, lock.Owner(name))
 		if err != nil {
 			return err
 		}
@@ -75,20 +71,20 @@ func demo(ctx context.Context, out io.Writer, url string, s schedule) error {
 		behind := s.skew * time.Duration(i) / time.Duration(max(s.hosts-1, 1))
 		wg.Go(func() {
 			for p := range s.periods {
-				at := start.Add(time.Duration(p)*s.period + behind)
+				scheduled := start.Add(time.Duration(p) * s.period)
 				select {
-				case <-time.After(time.Until(at)):
+				case <-time.After(time.Until(scheduled) + behind):
 				case <-ctx.Done():
 					errs[i] = ctx.Err()
 					return
 				}
-				err := lock.TryDo(ctx, locker, "cron:nightly", func(context.Context, *lock.Handle) error {
+				err := once.Do(ctx, locker, "cron:demo", scheduled, func(context.Context, once.Run) error {
 					mu.Lock()
 					defer mu.Unlock()
 					ran[p] = append(ran[p], name)
-					return nil // the job is done at once; the lock stays for MinHold
+					return nil
 				})
-				if err != nil && !errors.Is(err, lock.ErrHeld) {
+				if err != nil {
 					errs[i] = fmt.Errorf("%s: %w", name, err)
 					return
 				}

@@ -1,45 +1,36 @@
-// Package gocron runs the jobs of github.com/go-co-op/gocron/v2 once per period, however
-// many instances of a service there are.
+// Package gocron runs each period of a job of github.com/go-co-op/gocron/v2 once, however many
+// instances of a service there are.
 //
-// Give each job fixed times, with CronJob, DailyJob or WithStartAt. A plain DurationJob
-// counts from the start of its instance, so the instances run at different times, and
-// each finds the lock free. Also name each job, with WithName: the default is the name of
-// its function, which may differ in another version of the service.
+// gocron does not tell a job for which time it was scheduled, so the periods are those of
+// [time.Time.Truncate]: a period of 24 hours begins at midnight UTC. Schedule the job at least
+// once in each, best in UTC. If you schedule it more often, the later runs retry a period that failed.
 package gocron
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/once"
 )
 
-// Locker is an argument for [gocron.WithDistributedLocker].
-type Locker struct {
-	Locks lock.Locker
+// early is how long before the start of a period a run counts for it. A timer fires early
+// by the clock if that was set back.
+const early = 50 * time.Millisecond
 
-	// MinHold keeps the other instances out after a short job: they start the same run a
-	// little later if their clocks are behind. Make it longer than the difference between
-	// the clocks, and shorter than the period.
-	MinHold time.Duration
+// Task runs fn as the job name. One instance runs it while the others wait, for up to one
+// period, to take over if it fails. Only the job's AfterJobRunsWithError gets errors.
+//
+//	s.NewJob(gocron.CronJob("0 * * * *", false), Task(locks, "mail", time.Hour, sendMail))
+func Task(locks lock.Locker, name string, period time.Duration, fn func(context.Context, once.Run) error) gocron.Task {
+	return gocron.NewTask(func(ctx context.Context) error {
+		err := once.Do(ctx, locks, name, time.Now().Add(early).Truncate(period), fn, lock.MaxWait(period))
+		if errors.Is(err, lock.ErrHeld) {
+			return nil // another instance is still running the job
+		}
+		return err
+	})
 }
-
-// Lock implements [gocron.Locker]. After an error gocron skips this run: another instance
-// has the lock, or the store is down. Only the job's AfterLockError gets the error.
-func (l Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
-	var opts []lock.Option
-	if l.MinHold > 0 {
-		opts = append(opts, lock.MinHold(l.MinHold))
-	}
-	h, err := l.Locks.TryAcquire(ctx, key, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return held{h}, nil
-}
-
-type held struct{ h *lock.Handle }
-
-func (l held) Unlock(ctx context.Context) error { return l.h.Release(ctx) }

@@ -1,7 +1,9 @@
 package gocron
 
 import (
-	"sync/atomic"
+	"context"
+	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,52 +11,49 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/interlock-go/lock/memory"
+	"github.com/interlock-go/lock/once"
 )
 
-// TestOneRunAPeriod: three instances whose clocks differ by 2 s, for an hour.
-func TestOneRunAPeriod(t *testing.T) {
+// Three instances start the job 15 s apart, for ten minutes. In each period the first attempt fails.
+func TestTask_FirstAttemptFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var runs atomic.Int64
-		store := memory.NewStore()
-		first := time.Now().Add(time.Minute)
-		for i := range 3 {
+		var mu sync.Mutex
+		attempts := map[time.Time]int{}
+		job := func(_ context.Context, r once.Run) error {
+			time.Sleep(20 * time.Second)
+			mu.Lock()
+			defer mu.Unlock()
+			if attempts[r.Scheduled]++; attempts[r.Scheduled] == 1 {
+				return errors.New("the mail server is down")
+			}
+			return nil
+		}
+		store, first := memory.NewStore(), time.Now().Add(time.Minute).UTC()
+		for i := range time.Duration(3) {
 			locks, err := memory.New(t.Context(), store)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer locks.Close()
-			s, err := gocron.NewScheduler(gocron.WithDistributedLocker(Locker{locks, 30 * time.Second}))
+			s, err := gocron.NewScheduler()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer s.Shutdown()
-			_, err = s.NewJob(gocron.DurationJob(time.Minute), gocron.NewTask(func() { runs.Add(1) }), gocron.WithName("mail"),
-				gocron.WithStartAt(gocron.WithStartDateTime(first.Add(time.Duration(i)*time.Second))))
+			_, err = s.NewJob(gocron.DurationJob(time.Minute), Task(locks, "mail", time.Minute, job),
+				gocron.WithStartAt(gocron.WithStartDateTime(first.Add(i*15*time.Second))))
 			if err != nil {
 				t.Fatal(err)
 			}
 			s.Start()
 		}
-		time.Sleep(60*time.Minute + 30*time.Second)
-		if n := runs.Load(); n != 60 {
-			t.Errorf("%d runs in 60 periods", n)
+		time.Sleep(10*time.Minute + 50*time.Second)
+		mu.Lock()
+		defer mu.Unlock()
+		for minute := range time.Duration(10) {
+			if period := first.Add(minute * time.Minute); attempts[period] != 2 {
+				t.Errorf("%d attempts at %v, want a failure and a success", attempts[period], period)
+			}
 		}
 	})
-}
-
-// TestWithoutMinHold: without a MinHold jobs must still run. If they did not, gocron
-// would not report it.
-func TestWithoutMinHold(t *testing.T) {
-	locks, err := memory.New(t.Context(), memory.NewStore())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer locks.Close()
-	held, err := Locker{Locks: locks}.Lock(t.Context(), "mail")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := held.Unlock(t.Context()); err != nil {
-		t.Error(err)
-	}
 }

@@ -1,8 +1,8 @@
-// Package robfigcron runs the jobs of github.com/robfig/cron/v3 only once each time,
-// however many instances of a service there are.
+// Package robfigcron runs each period of a job of github.com/robfig/cron/v3 once, however many
+// instances of a service there are.
 //
-// Give each job fixed times, such as "0 * * * *". "@every 1h" counts from the start of
-// its instance, so the instances run at different times, and each finds the lock free.
+// Give each job fixed times, such as "0 * * * *", and all instances the same time zone.
+// "@every 1h" counts from the start of its instance, so each would have periods of its own.
 package robfigcron
 
 import (
@@ -14,27 +14,27 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/once"
 )
 
-// Once returns a wrapper for [cron.NewChain]: only one of the instances makes each run of
-// the job name. minHold keeps the others out after a short job. Make it longer than the
-// difference between their clocks, and shorter than the time between two runs.
+// Add schedules fn as the job name. One instance runs it while the others wait, until the next
+// period begins, to take over if it fails. End ctx before you wait for c.Stop.
 //
-//	c.AddJob("0 * * * *", cron.NewChain(Once(locks, "mail", time.Minute)).Then(job))
-func Once(locks lock.Locker, name string, minHold time.Duration) cron.JobWrapper {
-	var opts []lock.Option
-	if minHold > 0 {
-		opts = append(opts, lock.MinHold(minHold))
-	}
-	return func(job cron.Job) cron.Job {
-		return cron.FuncJob(func() {
-			err := lock.TryDo(context.Background(), locks, name, func(context.Context, *lock.Handle) error {
-				job.Run()
-				return nil
-			}, opts...)
-			if err != nil && !errors.Is(err, lock.ErrHeld) {
-				slog.Error("the job may not have run, or twice", "job", name, "err", err)
-			}
-		})
-	}
+//	id, err := Add(ctx, c, "0 * * * *", locks, "mail", sendMail)
+func Add(ctx context.Context, c *cron.Cron, spec string, locks lock.Locker, name string, fn func(context.Context, once.Run) error) (cron.EntryID, error) {
+	added := make(chan struct{})
+	defer close(added)
+	var id cron.EntryID
+	id, err := c.AddFunc(spec, func() {
+		<-added
+		entry := c.Entry(id) // Prev is the time for which this run was scheduled
+		if !entry.Valid() {
+			return // removed meanwhile
+		}
+		err := once.Do(ctx, locks, name, entry.Prev, fn, lock.MaxWait(max(time.Until(entry.Next), time.Second)))
+		if err != nil && !errors.Is(err, lock.ErrHeld) {
+			slog.Error("the job failed", "job", name, "period", entry.Prev, "err", err)
+		}
+	})
+	return id, err
 }

@@ -1,7 +1,9 @@
 package robfigcron
 
 import (
-	"sync/atomic"
+	"context"
+	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,13 +11,24 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/interlock-go/lock/memory"
+	"github.com/interlock-go/lock/once"
 )
 
-// TestOneRunEachTime: three instances whose clocks differ by 2 s, for an hour.
-func TestOneRunEachTime(t *testing.T) {
+// Three instances run for ten minutes. In each period the first attempt fails.
+func TestAdd_FirstAttemptFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var runs atomic.Int64
-		store := memory.NewStore()
+		var mu sync.Mutex
+		attempts := map[time.Time]int{}
+		job := func(_ context.Context, r once.Run) error {
+			time.Sleep(20 * time.Second)
+			mu.Lock()
+			defer mu.Unlock()
+			if attempts[r.Scheduled]++; attempts[r.Scheduled] == 1 {
+				return errors.New("the mail server is down")
+			}
+			return nil
+		}
+		store, start := memory.NewStore(), time.Now().UTC()
 		for range 3 {
 			locks, err := memory.New(t.Context(), store)
 			if err != nil {
@@ -23,27 +36,19 @@ func TestOneRunEachTime(t *testing.T) {
 			}
 			defer locks.Close()
 			c := cron.New()
-			c.Schedule(cron.Every(time.Minute), cron.NewChain(Once(locks, "mail", 30*time.Second)).Then(cron.FuncJob(func() { runs.Add(1) })))
+			if _, err := Add(t.Context(), c, "* * * * *", locks, "mail", job); err != nil {
+				t.Fatal(err)
+			}
 			c.Start()
 			defer func() { <-c.Stop().Done() }()
-			time.Sleep(time.Second)
 		}
-		time.Sleep(60 * time.Minute)
-		if n := runs.Load(); n != 60 {
-			t.Errorf("%d runs in 60 minutes", n)
+		time.Sleep(10*time.Minute + 50*time.Second)
+		mu.Lock()
+		defer mu.Unlock()
+		for minute := range time.Duration(10) {
+			if period := start.Add((minute + 1) * time.Minute); attempts[period] != 2 {
+				t.Errorf("%d attempts at %v, want a failure and a success", attempts[period], period)
+			}
 		}
 	})
-}
-
-func TestWithoutMinHold(t *testing.T) {
-	locks, err := memory.New(t.Context(), memory.NewStore())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer locks.Close()
-	ran := false
-	Once(locks, "mail", 0)(cron.FuncJob(func() { ran = true })).Run()
-	if !ran {
-		t.Error("the job did not run")
-	}
 }
