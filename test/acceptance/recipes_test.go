@@ -96,6 +96,7 @@ var (
 	absolutePath = regexp.MustCompile(`(?m)(^|[ =]|file://)(/[\w.])`)
 	jobProgram   = regexp.MustCompile(` -- (\S+)`)
 	needsHolder  = regexp.MustCompile(`interlock (status|watch|break|list)\b[^|]*?(\S*)(?: \||$)`)
+	needsRecord  = regexp.MustCompile(`interlock (forget|status .*--overdue) `)
 	outputFile   = regexp.MustCompile(`(?:--html|tee) (\S+)`)
 )
 
@@ -177,6 +178,9 @@ func (r recipe) check(t *testing.T) {
 	shell.Stdin = terminal
 
 	switch target := needsHolder.FindStringSubmatch(r.text); {
+	case needsRecord.MatchString(r.text):
+		w.run("job", shortJob, "--once-per", "1ms", r.text[strings.LastIndex(r.text, " ")+1:]).exits(0)
+		w.start(shell).exits(0).prints("last success")
 	case target != nil:
 		name := target[2]
 		if target[1] == "list" {
