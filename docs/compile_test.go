@@ -51,7 +51,7 @@ var importsOf = map[string]string{
 	"atomic": "sync/atomic", "sync": "sync", "json": "encoding/json", "config": "github.com/interlock-go/lock/config",
 	"clientv3": "go.etcd.io/etcd/client/v3", "concurrency": "go.etcd.io/etcd/client/v3/concurrency", "zk": "github.com/go-zookeeper/zk",
 	"sqltable": "github.com/interlock-go/lock/sqltable",
-	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool",
+	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
 }
 
 // TestGoCompiles compiles the Go of all pages.

@@ -28,7 +28,7 @@ type recipe struct {
 var (
 	codeBlock      = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
 	callsInterlock = regexp.MustCompile(`(^|[\s(]|bin/)interlock [a-z-]`)
-	prepares       = regexp.MustCompile(`^(export |\w+=\S*$|sudo install -d )`)
+	prepares       = regexp.MustCompile(`^(export |\w+=\S*$|\w+=\$\(.*\)$|sudo install -d )`)
 	comment        = regexp.MustCompile(`(^|\s+)#.*`)
 	helpExamples   = regexp.MustCompile(`(?m)^Examples:\n((?:  .*\n)+)`)
 	cronOrSystemd  = regexp.MustCompile(`(?m)^(?:(?:[\d*/,-]+ +){5}|ExecStart=)(.*)`)
@@ -163,6 +163,9 @@ func (w *workspace) path(name string) string {
 
 func (r recipe) check(t *testing.T) {
 	w := newWorkspace(t, "")
+	if strings.Contains(r.text, "$TICKET") && !strings.Contains(r.prelude, "TICKET=") {
+		r.prelude += "\nTICKET=$(interlock acquire --for 1h deploy)"
+	}
 	script := localize(w, r.prelude+"\n"+r.text)
 	outputs := outputFile.FindAllStringSubmatch(script, -1)
 	for _, m := range outputs {

@@ -17,6 +17,7 @@ var subcommands = map[string]func(*workspace, variant){
 	"list":    checkList,
 	"watch":   checkWatch,
 	"break":   checkBreak,
+	"forget":  checkForget,
 	"doctor":  checkDoctor,
 	"bench":   checkBench,
 	"torture": checkTorture,
