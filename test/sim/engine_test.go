@@ -45,7 +45,7 @@ type world struct {
 type storesOf func(*world) func(locker int) driver.Store
 
 func memoryStores(w *world) func(int) driver.Store {
-	return func(i int) driver.Store { return wire{w, i%2 == 1} }
+	return func(i int) driver.Store { return wire{w, i%2 == 1, new(partition)} }
 }
 
 // hold is a lock in the hands of some caller.
@@ -114,6 +114,7 @@ func (w *world) travel(ctx context.Context) bool {
 type wire struct {
 	w      *world
 	prompt bool // it obeys a user's ctx
+	cut    *partition
 }
 
 func (l wire) Traits() driver.Traits {
@@ -136,6 +137,7 @@ func (l wire) Do(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		request := *c
 		answered := make(chan driver.Answer, 2)
+		l.cut.mayBegin(w, c)
 		copies := 1
 		if w.chance(2) {
 			copies = 2
@@ -143,7 +145,7 @@ func (l wire) Do(ctx context.Context, claims []*driver.Claim) {
 		for range copies {
 			go func() {
 				request := request
-				if !w.travel(ctx) {
+				if l.cut.delay(w); !w.travel(ctx) {
 					return
 				}
 				w.serve(&request)

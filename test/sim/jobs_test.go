@@ -34,6 +34,27 @@ func (w *world) startJobs(wg *sync.WaitGroup, lockers []lock.Locker, until time.
 	}
 }
 
+// partition delays all requests of one client for locks, for longer than a TTL at times. It
+// begins with a release of the lock that has tickets: another process may resume that meanwhile.
+type partition struct{ until time.Time } // under world.mu
+
+func (p *partition) mayBegin(w *world, c *driver.Claim) {
+	if c.Name == deployName && c.Op == driver.Free && w.chance(20) {
+		d := w.upTo(8 * time.Second)
+		w.history.note(deployName, "%s is cut off for %v", c.Owner, d)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		p.until = later(p.until, time.Now().Add(d))
+	}
+}
+
+func (p *partition) delay(w *world) {
+	w.mu.Lock()
+	rest := time.Until(p.until)
+	w.mu.Unlock()
+	time.Sleep(rest)
+}
+
 // overWire lets a request arrive late, twice or never.
 func overWire[T any](ctx context.Context, w *world, serve func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
