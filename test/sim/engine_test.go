@@ -137,7 +137,9 @@ func (l wire) Do(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		request := *c
 		answered := make(chan driver.Answer, 2)
-		l.cut.mayBegin(w, c)
+		if c.Op == driver.Free {
+			l.cut.mayBegin(w, c.Name, c.Owner)
+		}
 		copies := 1
 		if w.chance(2) {
 			copies = 2

@@ -1,9 +1,12 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -34,14 +37,14 @@ func (w *world) startJobs(wg *sync.WaitGroup, lockers []lock.Locker, until time.
 	}
 }
 
-// partition delays all requests of one client for locks, for longer than a TTL at times. It
+// partition delays all requests of one client, for longer than a TTL at times. It
 // begins with a release of the lock that has tickets: another process may resume that meanwhile.
 type partition struct{ until time.Time } // under world.mu
 
-func (p *partition) mayBegin(w *world, c *driver.Claim) {
-	if c.Name == deployName && c.Op == driver.Free && w.chance(20) {
+func (p *partition) mayBegin(w *world, name, who string) {
+	if name == deployName && w.chance(15) {
 		d := w.upTo(8 * time.Second)
-		w.history.note(deployName, "%s is cut off for %v", c.Owner, d)
+		w.history.note(deployName, "%s is cut off for %v", who, d)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		p.until = later(p.until, time.Now().Add(d))
@@ -56,7 +59,8 @@ func (p *partition) delay(w *world) {
 }
 
 // overWire lets a request arrive late, twice or never.
-func overWire[T any](ctx context.Context, w *world, serve func() (T, error)) (T, error) {
+func overWire[T any](ctx context.Context, l wire, serve func() (T, error)) (T, error) {
+	w := l.w
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	copies := 1
@@ -64,6 +68,7 @@ func overWire[T any](ctx context.Context, w *world, serve func() (T, error)) (T,
 		copies = 2
 	}
 	return roundTrip(ctx, w, copies, func() (T, error) {
+		l.cut.delay(w)
 		w.single.Lock()
 		defer w.single.Unlock()
 		return serve()
@@ -71,7 +76,7 @@ func overWire[T any](ctx context.Context, w *world, serve func() (T, error)) (T,
 }
 
 func (l wire) ReadRecord(ctx context.Context, name string) (int64, error) {
-	millis, err := overWire(ctx, l.w, func() (int64, error) { return l.w.server.ReadRecord(context.Background(), name) })
+	millis, err := overWire(ctx, l, func() (int64, error) { return l.w.server.ReadRecord(context.Background(), name) })
 	if l.w.flaw == jobFlaw+"an outage reads as no record" {
 		err = nil
 	}
@@ -79,7 +84,7 @@ func (l wire) ReadRecord(ctx context.Context, name string) (int64, error) {
 }
 
 func (l wire) RaiseRecord(ctx context.Context, name string, millis int64) error {
-	_, err := overWire(ctx, l.w, func() (any, error) {
+	_, err := overWire(ctx, l, func() (any, error) {
 		if l.w.flaw == jobFlaw+"a late write lowers the record" {
 			_ = l.w.server.RemoveRecord(context.Background(), name)
 		}
@@ -92,7 +97,7 @@ func (l wire) RaiseRecord(ctx context.Context, name string, millis int64) error 
 }
 
 func (l wire) RemoveRecord(ctx context.Context, name string) error {
-	_, err := overWire(ctx, l.w, func() (any, error) { return nil, l.w.server.RemoveRecord(context.Background(), name) })
+	_, err := overWire(ctx, l, func() (any, error) { return nil, l.w.server.RemoveRecord(context.Background(), name) })
 	return err
 }
 
@@ -107,6 +112,7 @@ func (l wire) Detach(ctx context.Context, c *driver.Claim) {
 
 func (l wire) Resume(ctx context.Context, c *driver.Claim) {
 	l.relay(ctx, c, func(c *driver.Claim) {
+		c.Lost = func(error) {} // the server cannot call a client
 		if l.w.server.Resume(context.Background(), c); l.w.flaw == jobFlaw+"Resume finds any lock" {
 			c.Answer = driver.Answer{State: driver.Granted}
 		}
@@ -118,9 +124,23 @@ func (l wire) Resume(ctx context.Context, c *driver.Claim) {
 
 func (l wire) Namespace() string { return "" }
 
+func (l wire) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	return overWire(ctx, l, func() ([]driver.Entry, error) { return l.w.server.Inspect(context.Background(), name) })
+}
+
+func (l wire) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
+	return l.w.server.List(ctx, prefix)
+}
+
+func (l wire) Revoke(ctx context.Context, e driver.Entry) error {
+	l.cut.mayBegin(l.w, e.Name, "a client")
+	refusal, err := overWire(ctx, l, func() (error, error) { return l.w.server.Revoke(context.Background(), e), nil })
+	return cmp.Or(err, refusal)
+}
+
 func (l wire) relay(ctx context.Context, c *driver.Claim, serve func(*driver.Claim)) {
 	sent := *c
-	answer, err := overWire(ctx, l.w, func() (driver.Answer, error) {
+	answer, err := overWire(ctx, l, func() (driver.Answer, error) {
 		request := sent
 		serve(&request)
 		return request.Answer, nil
@@ -150,6 +170,42 @@ func TestSimulatorFindsJobFlaws_Long(t *testing.T) {
 				}
 			}
 			t.Errorf("after %d histories: %q, want one of %q", n, w.broken, rules)
+		})
+	}
+}
+
+// onlyJobs is a world whose clients have no other callers than those of jobs.go.
+func onlyJobs(w *World) {
+	for range 3 {
+		w.open().employ(0)
+	}
+	defer time.AfterFunc(w.o.For, w.end).Stop()
+	w.storm()
+}
+
+// TestRedisJobMutants_Long runs jobs on the real scripts, which must keep all rules, and on a
+// mutant, which must break one of those given.
+func TestRedisJobMutants_Long(t *testing.T) {
+	stuck := Mutant{"and newScheduled > scheduled then", "and scheduled == 0 then"}
+	for name, c := range map[string]struct {
+		servers int
+		mutant  Mutant
+		rules   []Rule
+	}{
+		"Redis keeps the first record":   {1, stuck, []Rule{RuleOnce, RuleRecord}},
+		"Redlock keeps the first record": {3, stuck, []Rule{RuleOnce, RuleRecord}},
+		"Redis caps a renewal":           {1, Mutant{"math.max(tonumber(ARGV[2 * i]),", "math.max(4000,"}, []Rule{RuleDetached}},
+		"Redlock caps a renewal":         {3, Mutant{"lock, math.max(ttl, left))", "lock, math.max(4000,left))"}, []Rule{RuleDetached}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := Options{For: 30 * time.Second, Lines: 60, Servers: c.servers, Faults: []Fault{Silence, Cut, Pause}, Jobs: true}
+			if r := runScript(t, 2, o, onlyJobs); r.Failure != nil {
+				t.Error(r.Failure)
+			}
+			o.Mutant, o.For = c.mutant, 20*time.Minute // it ends with the first broken rule
+			if r := runScript(t, 2, o, onlyJobs); r.Failure == nil || !slices.Contains(c.rules, r.Failure.Rule) {
+				t.Errorf("the mutant must break one of %q, got: %v", c.rules, r.Failure)
+			}
 		})
 	}
 }
