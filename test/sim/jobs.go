@@ -16,7 +16,7 @@ import (
 const (
 	RuleOnce     Rule = "a period that has succeeded does not run again, and no other counts as done"
 	RuleRecord   Rule = "a record never falls, and is a period that has succeeded"
-	RuleDetached Rule = "a detached lock lasts for its time, unless it is released"
+	RuleDetached Rule = "a detached lock lasts for its time, unless it is released or broken"
 	RuleTicket   Rule = "a ticket stays the same, with its token, and is stale after its release"
 )
 
@@ -40,7 +40,8 @@ type jobs struct {
 	recorded  time.Time // the latest period whose record the store has confirmed
 	holders   []jobHolder
 	tickets   []*ticket
-	token     lock.Token // the last of deployName
+	token     lock.Token   // the last of deployName
+	broken    []lock.Token // Break was called for their locks
 }
 
 type jobHolder struct {
@@ -75,7 +76,7 @@ func (j *jobs) call(alive context.Context, l lock.Locker, who string, r *rand.Ra
 		calls = append(calls, c.runPeriod, c.runPeriod, c.readRecord)
 	}
 	if l.Guarantees().Detach {
-		calls = append(calls, c.acquire, c.acquire, c.resume, c.resume, c.resume)
+		calls = append(calls, c.acquire, c.acquire, c.resume, c.resume, c.resume, c.breakAtTimes)
 	}
 	for len(calls) > 0 && alive.Err() == nil {
 		ctx, cancel := context.WithTimeout(alive, c.upTo(5*time.Second))
@@ -173,7 +174,7 @@ func (c *jobCaller) acquire(ctx context.Context) {
 	if c.holds(h) {
 		c.mu.Lock()
 		for _, t := range c.tickets {
-			if left := time.Until(t.until); left > 0 && !t.releasing {
+			if left := time.Until(t.until); left > 0 && !c.mayEnd(t) {
 				c.fail(RuleDetached, deployName, "%s has the lock, and the detached one with token %d has %v left", c.who, t.token, left)
 			}
 		}
@@ -208,7 +209,7 @@ func (c *jobCaller) resume(ctx context.Context) {
 		c.history.note(deployName, "%s has nothing: %v", c.who, err)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if left := time.Until(before.until); errors.Is(err, lock.ErrLost) && left > 0 && !t.releasing {
+		if left := time.Until(before.until); errors.Is(err, lock.ErrLost) && left > 0 && !c.mayEnd(t) {
 			c.fail(RuleDetached, deployName, "%s was told %q, and the lock has %v left", c.who, err, left)
 		}
 		return
@@ -219,6 +220,22 @@ func (c *jobCaller) resume(ctx context.Context) {
 	c.holds(h)
 	c.work(h, t)
 }
+
+func (c *jobCaller) breakAtTimes(ctx context.Context) {
+	all, _ := lock.Inspect(ctx, c.locker, deployName)
+	if len(all) == 0 || all[0].Token == 0 || c.r.IntN(4) > 0 { // the rules tell locks apart by their tokens
+		return
+	}
+	c.mu.Lock()
+	c.broken = append(c.broken, lock.Token(all[0].Token))
+	c.mu.Unlock()
+	c.history.note(deployName, "%s breaks token %d", c.who, all[0].Token)
+	err := lock.Break(ctx, c.locker, all[0])
+	c.history.note(deployName, "%s has broken it: %v", c.who, err)
+}
+
+// mayEnd reports whether the ticket's lock may end before its time. j.mu is held.
+func (j *jobs) mayEnd(t *ticket) bool { return t.releasing || slices.Contains(j.broken, t.token) }
 
 // holds checks a new Handle against all others, and reports whether it is still trusted.
 func (c *jobCaller) holds(h *lock.Handle) bool {
