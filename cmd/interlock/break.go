@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,6 +25,9 @@ The holder's next renewal fails, within a third of its TTL; interlock run then
 terminates its COMMAND. Break waits until the holder releases the lock or it expires.
 It also frees a lock that only --min-hold keeps. A dead holder's lock expires just as
 soon without break.
+
+A lock of "interlock acquire" is freed at once, and its ticket becomes stale. If a process
+works under the ticket, break waits for that as for any holder.
 
 File locks never expire: kill a holder that does not release. On postgres://, break
 terminates the holder's session immediately. mysql:// is not supported.
@@ -123,43 +125,71 @@ func (o *inspectFlags) breakLock(ctx context.Context, cmd *cobra.Command, l lock
 
 // awaitRelease waits until none of the holders has the lock.
 func awaitRelease(ctx context.Context, out io.Writer, l lock.Locker, name string, holders []lock.Entry) (int, error) {
-	began, timeout := time.Now(), lock.DefaultTTL+5*time.Second
-	for _, h := range holders {
-		timeout = max(timeout, h.Left+5*time.Second)
+	timeout, who, ticketed := lock.DefaultTTL+5*time.Second, ownersOf(holders), holders[0].Detachable
+	revoked := "revoked from " + who
+	if ticketed { // its owner has probably exited, and nobody needs the time that is left
+		revoked, who = revoked+", whose ticket is now stale", "a process that uses its ticket"
+	} else {
+		for _, h := range holders {
+			timeout = max(timeout, h.Left+5*time.Second)
+		}
 	}
-	endWait := sync.OnceFunc(newReporter(false, false).announce("the release of "+plainText(name), func(_ context.Context, waited time.Duration) waitReason {
-		return waitReason{text: fmt.Sprintf("%s has up to %s to stop", ownersOf(holders), short(timeout-waited))}
-	}))
-	defer endWait()
+	r := newReporter(false, false)
+	report := r.announce
+	if ticketed { // usually Break has freed it
+		report = r.await
+	}
+	endWait := report("the release of "+plainText(name), func(_ context.Context, waited time.Duration) waitReason {
+		return waitReason{text: fmt.Sprintf("%s has up to %s to stop", who, short(timeout-waited))}
+	})
+	all, gone, err := pollRelease(ctx, l, name, holders, time.Now().Add(timeout))
+	endWait()
+	switch {
+	case err != nil:
+		return 0, err
+	case !gone && ticketed:
+		fmt.Fprintf(out, "%s still holds the revoked lock: kill that process, then repeat break\n", who)
+		return exitHeld, nil
+	case !gone:
+		fmt.Fprintf(out, "%s still holds the revoked lock: kill that process\n", ownersOf(among(all, holders)))
+		return exitHeld, nil
+	case isHeld(all):
+		revoked += "; now held by " + ownersOf(all[:1])
+	}
+	fmt.Fprintln(out, revoked)
+	return 0, nil
+}
+
+// pollRelease returns the lock's entries once the holders are gone, or at the deadline.
+func pollRelease(ctx context.Context, l lock.Locker, name string, holders []lock.Entry, deadline time.Time) (all []lock.Entry, gone bool, err error) {
 	for {
-		all, err := inspect(ctx, l, name)
-		if err != nil {
-			return 0, err
+		if all, err = inspect(ctx, l, name); err != nil {
+			return nil, false, err
 		}
-		left := slices.DeleteFunc(slices.Clone(all), func(e lock.Entry) bool {
-			return !slices.ContainsFunc(holders, func(h lock.Entry) bool { return h.ID == e.ID })
-		})
-		over := time.Since(began) > timeout
-		if len(left) == 0 || over {
-			endWait()
+		left := among(all, holders)
+		if len(left) == 0 || time.Now().After(deadline) {
+			return all, len(left) == 0, nil
 		}
-		switch {
-		case len(left) == 0 && len(all) > 0 && !all[0].Waits:
-			fmt.Fprintf(out, "revoked from %s; now held by %s\n", ownersOf(holders), ownersOf(all[:1]))
-			return 0, nil
-		case len(left) == 0:
-			fmt.Fprintf(out, "revoked from %s\n", ownersOf(holders))
-			return 0, nil
-		case over:
-			fmt.Fprintf(out, "%s still holds the revoked lock: kill that process\n", ownersOf(left))
-			return exitHeld, nil
+		pause := 100 * time.Millisecond
+		if left[0].Detachable { // if the ticket's user has died, only another Break frees the lock
+			if err := lock.Break(ctx, l, left[0]); err != nil && !errors.Is(err, lock.ErrReleased) {
+				return nil, false, err
+			}
+			pause *= 5
 		}
 		select {
 		case <-ctx.Done():
-			return 0, ctx.Err()
-		case <-time.After(100 * time.Millisecond):
+			return nil, false, ctx.Err()
+		case <-time.After(pause):
 		}
 	}
+}
+
+// among returns the entries that are one of the holders.
+func among(all, holders []lock.Entry) []lock.Entry {
+	return slices.DeleteFunc(slices.Clone(all), func(e lock.Entry) bool {
+		return !slices.ContainsFunc(holders, func(h lock.Entry) bool { return h.ID == e.ID })
+	})
 }
 
 func ownersOf(all []lock.Entry) string {

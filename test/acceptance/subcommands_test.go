@@ -21,6 +21,9 @@ var subcommands = map[string]func(*workspace, variant){
 	"doctor":  checkDoctor,
 	"bench":   checkBench,
 	"torture": checkTorture,
+	"acquire": checkAcquire,
+	"extend":  checkExtend,
+	"release": checkRelease,
 }
 
 func TestEverySubcommandIsCovered(t *testing.T) {
