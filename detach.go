@@ -140,6 +140,8 @@ func (h *Handle) ask(ctx context.Context, call func(context.Context, *driver.Cla
 	switch {
 	case err != nil:
 		return nil, err
+	case c.State == driver.Gone && errors.Is(c.Err, driver.ErrRevoked) && h.resumeLockLoss(driver.Now()) != nil:
+		return &c, lostError(h.name, CauseTaken, nil) // another process may have resumed it first, so it must get no Free
 	case c.State == driver.Gone:
 		return &c, lostError(h.name, CauseTaken, c.Err)
 	}

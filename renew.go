@@ -206,6 +206,7 @@ func (h *Handle) extend(ctx context.Context, ttl time.Duration) error {
 	}
 	p, err := h.confirm(ctx, ttl)
 	if gone, ok := errors.AsType[*LostError](err); ok {
+		h.Err() // if its time has run out, that is the cause of the loss
 		err = h.lose(gone.Cause, gone.Err)
 	} else if lost := h.Err(); lost != nil {
 		err = lost
