@@ -310,7 +310,13 @@ func TestJobs_MinimalRights(t *testing.T) {
 	go func() { ended <- other.Watch(watching, "n", func() { changes.Add(1) }) }()
 	within(t, 30*time.Second, "the watch is in place", func() bool { return changes.Load() > 0 })
 	c := resume(t, other, detach(t, st, take(t, st, "n"), time.Hour), longTTL)
-	must(t, resume(t, st, detach(t, other, c, 2*time.Hour), longTTL).Free(ctx))
+	c = resume(t, st, detach(t, other, c, 2*time.Hour), longTTL)
+	entries, err := st.Inspect(ctx, "n")
+	if err != nil || len(entries) != 1 {
+		t.Fatalf("Inspect: %+v, %v", entries, err)
+	}
+	must(t, st.Revoke(ctx, entries[0]))
+	must(t, c.Free(ctx))
 	within(t, 30*time.Second, "a change is reported", func() bool { return changes.Load() > 1 })
 	stop()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
