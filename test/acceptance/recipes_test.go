@@ -162,9 +162,6 @@ func (w *workspace) path(name string) string {
 }
 
 func (r recipe) check(t *testing.T) {
-	if strings.Contains(r.text, `"$TICKET"`) {
-		r.prelude += "\nTICKET=$(interlock acquire --for 1h deploy)"
-	}
 	w := newWorkspace(t, "")
 	if strings.Contains(r.text, "$TICKET") && !strings.Contains(r.prelude, "TICKET=") {
 		r.prelude += "\nTICKET=$(interlock acquire --for 1h deploy)"
