@@ -87,6 +87,7 @@ var (
 	bursts   = make(semaphore, 3) // a few processes work for a few seconds
 	queues   = make(semaphore, 1) // hundreds of commands run
 	loads    = make(semaphore, 3) // bench or torture runs
+	rounds   = make(semaphore, 3) // three hosts try one period of a job
 )
 
 func (s semaphore) do(work func()) {

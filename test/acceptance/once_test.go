@@ -68,6 +68,7 @@ type fleet struct {
 	ttl    time.Duration
 	random *rand.Rand
 	rounds int
+	usual  time.Duration  // how long the last round without a fault took
 	codes  map[string]int // each attempt's exit code
 }
 
@@ -77,43 +78,65 @@ func (f *fleet) work() {
 		[]string{"crash", "crash", "crash-before-record", "crash-before-record"}))
 	f.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	var behind [3]time.Duration
-	var took time.Duration // the last round without a fault
 	for period, fault := range faults {
 		if period%10 == 0 { // The clocks jump. One is right, and the others are up to 1.5 periods behind it.
 			behind = [3]time.Duration{0, f.upTo(20 * time.Second), f.upTo(90 * time.Second)}
 			f.random.Shuffle(3, func(i, j int) { behind[i], behind[j] = behind[j], behind[i] })
 		}
-		start := firstPeriod.Add(time.Duration(period) * time.Minute)
-		now, victim, share := start.Add(f.upTo(time.Minute)), f.random.IntN(3), f.random.Float64()
-		for try, succeeded := 1, false; !succeeded; try++ {
-			if try > 5 {
-				f.t.Fatalf("no success for %v in 5 rounds", start)
+		r := round{fault: fault, period: firstPeriod.Add(time.Duration(period) * time.Minute), clocks: map[int]time.Time{}}
+		r.victim, r.killAt = f.random.IntN(3), f.random.Float64()
+		now := r.period.Add(f.upTo(time.Minute))
+		for host := range behind {
+			// In periods without a fault the slow hosts are often down, which saves processor time.
+			if fault != "" || behind[host] == 0 || f.random.IntN(3) == 0 {
+				r.clocks[host] = slices.MaxFunc([]time.Time{now.Add(-behind[host]), firstPeriod}, time.Time.Compare)
 			}
-			began := time.Now()
-			hosts := make([]*process, 3)
-			for i := range hosts {
-				hosts[i] = f.attempt(i, latestOf(now.Add(-behind[i]), firstPeriod), fault)
+		}
+		for try, succeeded := 1, false; !succeeded; try, r.fault = try+1, "" {
+			switch {
+			case try > 5:
+				f.t.Fatalf("no success for %v in 5 rounds", r.period)
+			case r.fault == "" || r.fault == "fail":
+				rounds.do(func() { succeeded = f.play(r) })
+			default: // It mostly waits for a lock to expire.
+				succeeded = f.play(r)
 			}
-			if fault == "kill" {
-				time.Sleep(time.Duration(share * float64(took)))
-				hosts[victim].cmd.Process.Kill() // It may have ended.
-			}
-			for i, p := range hosts {
-				code := f.awaitAttempt(i, p, fault)
-				succeeded = succeeded || code == 0 && !latestOf(now.Add(-behind[i]), firstPeriod).Before(start)
-			}
-			if fault == "" {
-				took = time.Since(began)
-			}
-			f.rounds++
-			fault = ""
 		}
 	}
 }
 
-func (f *fleet) upTo(d time.Duration) time.Duration { return time.Duration(f.random.Int64N(int64(d))) }
+// round is one attempt by each host that is up.
+type round struct {
+	period time.Time
+	clocks map[int]time.Time
+	fault  string
+	victim int     // of the fault "kill"
+	killAt float64 // as a share of a round's usual time
+}
 
-func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+// play reports whether a host has seen the period succeed.
+func (f *fleet) play(r round) (succeeded bool) {
+	f.rounds++
+	began, hosts := time.Now(), map[int]*process{}
+	for host, clock := range r.clocks {
+		hosts[host] = f.attempt(host, clock, r.fault)
+	}
+	if r.fault == "kill" {
+		time.Sleep(time.Duration(r.killAt * float64(f.usual)))
+		hosts[r.victim].cmd.Process.Kill() // It may have ended.
+	}
+	for host, p := range hosts {
+		if f.awaitAttempt(host, p, r.fault) == 0 && !r.clocks[host].Before(r.period) {
+			succeeded = true
+		}
+	}
+	if r.fault == "" {
+		f.usual = time.Since(began)
+	}
+	return succeeded
+}
+
+func (f *fleet) upTo(d time.Duration) time.Duration { return time.Duration(f.random.Int64N(int64(d))) }
 
 func (f *fleet) attemptName(host int) string { return fmt.Sprint("round-", f.rounds, "/host-", host) }
 
