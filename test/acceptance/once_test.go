@@ -65,7 +65,7 @@ const fleetPeriods = 100
 type fleet struct {
 	*workspace
 
-	ttl    time.Duration
+	ttl    time.Duration // in rounds that kill
 	random *rand.Rand
 	rounds int
 	usual  time.Duration  // how long the last round without a fault took
@@ -96,10 +96,10 @@ func (f *fleet) work() {
 			switch {
 			case try > 5:
 				f.t.Fatalf("no success for %v in 5 rounds", r.period)
-			case r.fault == "" || r.fault == "fail":
-				rounds.do(func() { succeeded = f.play(r) })
-			default: // It mostly waits for a lock to expire.
+			case kills(r.fault): // It mostly waits for a lock to expire.
 				succeeded = f.play(r)
+			default:
+				rounds.do(func() { succeeded = f.play(r) })
 			}
 		}
 	}
@@ -136,13 +136,18 @@ func (f *fleet) play(r round) (succeeded bool) {
 	return succeeded
 }
 
+func kills(fault string) bool { return fault != "" && fault != "fail" }
+
 func (f *fleet) upTo(d time.Duration) time.Duration { return time.Duration(f.random.Int64N(int64(d))) }
 
 func (f *fleet) attemptName(host int) string { return fmt.Sprint("round-", f.rounds, "/host-", host) }
 
 func (f *fleet) attempt(host int, clock time.Time, fault string) *process {
-	run := runCommand(f.attemptName(host), faultyJob,
-		[]string{"--once-per", "1m", "--scheduled", rfc3339(clock), "--wait", "2m", "--ttl", f.ttl.String(), "job"})
+	args := []string{"--once-per", "1m", "--scheduled", rfc3339(clock), "--wait", "2m", "job"}
+	if kills(fault) {
+		args = append(args, "--ttl", f.ttl.String())
+	}
+	run := runCommand(f.attemptName(host), faultyJob, args)
 	cmd := exec.Command("/bin/sh", append([]string{"-c", `HOST=$$ exec "$@"`, "sh"}, run.Args...)...)
 	cmd.Env = []string{"FAULT=" + fault, "ROUND=" + strconv.Itoa(f.rounds)}
 	return f.start(cmd)
@@ -150,10 +155,9 @@ func (f *fleet) attempt(host int, clock time.Time, fault string) *process {
 
 func (f *fleet) awaitAttempt(host int, p *process, fault string) int {
 	allowed := []int{0, exitLost} // A busy machine can outlast the short TTL.
-	switch fault {
-	case "fail":
+	if fault == "fail" {
 		allowed = append(allowed, 1)
-	case "kill", "crash", "crash-before-record":
+	} else if kills(fault) {
 		allowed = append(allowed, killedBy(syscall.SIGKILL))
 	}
 	code := p.exits(allowed...).cmd.ProcessState.ExitCode()
