@@ -57,6 +57,7 @@ type application struct {
 	ledger
 	election
 
+	checks    []check    // of the features
 	instances []instance // those that are asked for new locks
 	tokenKind kind       // fencedKind if the store has tokens
 	running   context.Context
@@ -112,9 +113,14 @@ func (c *Cell) startApplication() {
 	c.Store.AwaitQuarantine(c)
 	c.Must(c.takeNewLocks(awaitTimeout))
 	c.Must(c.runOnce())
-	if c.action.Unwatched {
-		return
+	if !c.action.Unwatched {
+		c.startContests()
 	}
+	c.startFeatures()
+}
+
+// startContests starts the holder, the rival and the election.
+func (c *Cell) startContests() {
 	holder, rival := c.openInstance("holder"), c.openInstance("rival")
 	c.instances = append(c.instances, holder, rival)
 	c.Holder, c.Rival = holder.plain, rival.plain
@@ -136,9 +142,9 @@ func (c *Cell) startApplication() {
 	for _, in := range []instance{holder, rival} {
 		c.work(func() { c.keepTrying(in, TurnsLock, c.tokenKind) })
 	}
-	c.campaign(holder.fenced)
+	c.campaign("holder", holder.fenced)
 	c.Await("a leader", func() bool { return c.leader() != nil })
-	c.campaign(c.open("standby", c.tokenURL()))
+	c.campaign("standby", c.open("standby", c.tokenURL()))
 	c.Await("the first turn", func() bool { return slices.Contains(c.grantedNames(), TurnsLock) })
 }
 
@@ -234,18 +240,24 @@ func (c *Cell) acquire(ctx context.Context, take acquireFunc, in instance, name 
 	}
 	floor := c.highestToken(name)
 	asApplication(func() { h, err = take(l, ctx, name, k.option) })
+	if err == nil {
+		c.granted(h, k, floor)
+	}
+	c.checkError(ctx, in.role, err)
+	return h, err
+}
+
+// checkError checks the class and the text of an error, if there is one.
+func (c *Cell) checkError(ctx context.Context, role string, err error) {
 	switch {
 	case err == nil:
-		c.granted(h, k, floor)
+		return
 	case errors.Is(err, lock.ErrRefused):
-		c.observe(observation{outcome: Refused, detail: fmt.Sprintf("%s: %v", in.role, err)})
+		c.observe(observation{outcome: Refused, detail: fmt.Sprintf("%s: %v", role, err)})
 	case ctx.Err() == nil && !errors.Is(err, lock.ErrHeld) && !errors.Is(err, lock.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded):
-		c.problem("the %s got an error that is neither ErrHeld nor ErrUnavailable: %v", in.role, err)
+		c.problem("the %s got an error that is neither ErrHeld nor ErrUnavailable: %v", role, err)
 	}
-	if err != nil {
-		c.checkNoPassword(err.Error())
-	}
-	return h, err
+	c.checkNoPassword(err.Error())
 }
 
 func (c *Cell) release(h *lock.Handle) {

@@ -172,11 +172,13 @@ func (c *Cell) checkRecovery() {
 		time.Sleep(time.Until(over.Add(late.For))) // open connections may work before new ones do
 		c.Must(c.runOnce())
 	}
-	if !c.action.Unwatched {
-		c.awaitRenewalsSince(over)
-		c.checkCommandExcluded()
-		c.checkTakeover()
-	}
+	c.checkFeatures(func() {
+		if !c.action.Unwatched {
+			c.awaitRenewalsSince(over)
+			c.checkCommandExcluded()
+			c.checkTakeover()
+		}
+	})
 }
 
 // freeTimeout is how long a released lock may stay taken. It is too short for a lock to expire,
@@ -206,7 +208,7 @@ func (c *Cell) observations(outcome Outcome) []observation {
 // judge compares what was observed with what is declared.
 func (c *Cell) judge() {
 	complete := !c.Failed()
-	for _, outcome := range []Outcome{TwoHolders, TokensFall, LocksLost, Refused, NoNewLocks, LateLocks, OldAddress} {
+	for _, outcome := range []Outcome{TwoHolders, TokensFall, LocksLost, Refused, NoNewLocks, LateLocks, OldAddress, PeriodsRepeat} {
 		seen := c.observations(outcome)
 		e, isDeclared := c.exception(outcome)
 		if isDeclared && !e.Maybe && len(seen) == 0 && complete {

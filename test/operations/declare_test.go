@@ -97,6 +97,8 @@ const (
 	Refused Outcome = "refused"
 	// OldAddress means that a connection stays in use after its host name has moved.
 	OldAddress Outcome = "old address used"
+	// PeriodsRepeat means that package once runs a period that has succeeded.
+	PeriodsRepeat Outcome = "a period repeats"
 )
 
 // Selector chooses set-ups.

@@ -14,13 +14,18 @@
 //     as far as the store has them. After a loss it acquires the lock again.
 //   - A rival tries those names every second, and takes turns with the holder on another.
 //   - The holder leads an election, and a standby waits in leader.Run.
-//   - One Locker is idle.
+//   - The rival follows that election with leader.Watch. Both run a job once a second with package once.
+//   - One Locker is idle. Another has recorded a success and detached a lock, and is closed.
 //
 // Then the action does its work on the servers. When it has returned, the store must serve again,
 // and the cell asserts:
 //
 //   - No lock had too many holders, tokens grew, and no held lock was lost.
 //   - No call returned ErrRefused. The standby lives, and takes over.
+//   - The follower knows the new leader, and never saw none while the first one led.
+//   - The record is there, no period ran again after its success, and new periods run.
+//   - The detached lock kept the rival out, and a new Locker resumes it with its token and releases it.
+//     On Redlock it lasts only for max_ttl, so a longer action may end with ErrLost instead.
 //   - The running Lockers, the idle one and a one-shot "interlock run" get new locks.
 //   - After Close no goroutine, connection or entry at the store is left.
 //   - Nothing printed the password.
@@ -54,5 +59,6 @@
 // An exception is an assertion too: its cell fails if the outcome does not occur. Declare one only
 // if the nature of the store forbids the usual outcome.
 //
-// Actions use only API that the last release has, so that RELEASE=commit can run them on it.
+// Actions use only API that the last release has, so that RELEASE=commit can run them on it. Files
+// that need newer API have the build constraint !nojobs.
 package operations

@@ -12,25 +12,32 @@ import (
 )
 
 // election has the candidates for LeaderLock.
-type election struct{ candidates []*candidate }
+type election struct {
+	candidates []*candidate
+	firstTerm  atomic.Pointer[lock.Handle]
+}
 
 // candidate is a call of leader.Run.
 type candidate struct {
 	resign context.CancelFunc
+	role   string // its Locker's owner label
 	leads  atomic.Bool
+	token  atomic.Int64 // of its latest term
 	// refused is set when Run has returned ErrRefused, until another candidate replaces this one.
 	refused atomic.Bool
 }
 
-func (c *Cell) campaign(l lock.Locker) {
+func (c *Cell) campaign(role string, l lock.Locker) {
 	ctx, cancel := context.WithCancel(c.running)
-	me := &candidate{resign: cancel}
+	me := &candidate{resign: cancel, role: role}
 	c.candidates = append(c.candidates, me)
 	c.work(func() {
-		err := leader.Run(ctx, l, LeaderLock, func(term context.Context, _ leader.Term) error {
+		err := leader.Run(ctx, l, LeaderLock, func(term context.Context, t leader.Term) error {
 			h, _ := lock.FromContext(term)
 			c.keep(h)
 			c.granted(h, c.tokenKind, c.highestToken(LeaderLock))
+			c.firstTerm.CompareAndSwap(nil, h)
+			me.token.Store(int64(t.Token))
 			me.leads.Store(true)
 			defer me.leads.Store(false)
 			c.awaitLoss(term, h)
@@ -78,7 +85,7 @@ func (c *Cell) checkTakeover() {
 func (c *Cell) replaceRefusedCandidates() {
 	for _, candidate := range c.candidates {
 		if candidate.refused.Swap(false) {
-			c.campaign(c.open("restarted", c.tokenURL()))
+			c.campaign("restarted", c.open("restarted", c.tokenURL()))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && !nojobs
 
 package operations
 
@@ -18,7 +18,7 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-// mutant is a cell on the file store, with a fault that begins with the action.
+// mutant is a cell on the file store or SQLite, with a fault that begins with the action.
 type mutant struct {
 	name       string
 	want       string // in one of the cell's problems; empty if it must pass
@@ -27,6 +27,12 @@ type mutant struct {
 	answer func(*driver.Claim) bool // may answer in the store's place
 	alter  func(*driver.Claim)      // may change the store's answer
 	do     func(*Cell)
+
+	onSQLite bool // which can detach locks
+	// These may change what the store has read or resumed.
+	record  func(name string, millis int64) (int64, error)
+	inspect func([]driver.Entry) []driver.Entry
+	resume  func(*driver.Claim)
 }
 
 func mutants() []mutant {
@@ -58,6 +64,15 @@ func mutants() []mutant {
 		{name: "goroutine-left", want: "goroutines are left", alter: firstTime(func() { go time.Sleep(time.Hour) })},
 		{name: "connection-left", want: "connections are left", alter: firstTime(leakConnection)},
 		{name: "password-printed", want: "password is shown", alter: firstTime(func() { fmt.Println(catalog.Password) })},
+		{name: "record-lost", want: "the record of", record: readAs(RecordedJob, 0, nil)},
+		{name: "period-repeats", want: "a period repeats", record: readAs(PeriodicJob, 0, nil)},
+		{name: "periods-stop", want: "no period succeeded", record: readAs(PeriodicJob, 0, lock.ErrUnavailable)},
+		{name: "follower-stale", want: "does not know the new leader", inspect: showOwner("holder")},
+		{name: "follower-sees-none", want: "saw no leader", inspect: func([]driver.Entry) []driver.Entry { return nil }},
+		{name: "correct-detached", onSQLite: true},
+		{name: "detached-taken", want: "got the detached lock", onSQLite: true, answer: answerWith(takeOrRenew, "rival", DetachedLock, granted)},
+		{name: "detached-lost", want: "was not resumed", onSQLite: true, resume: func(c *driver.Claim) { c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken} }},
+		{name: "detached-left", want: "left at the store", onSQLite: true, answer: answerWith(driver.Free, "after", DetachedLock, driver.Answer{State: driver.Gone})},
 	}
 }
 
@@ -72,6 +87,25 @@ func answerWith(op driver.Op, owner, prefix string, answer driver.Answer) func(*
 		}
 		c.Answer = answer
 		return true
+	}
+}
+
+// readAs replaces the record of one job.
+func readAs(job string, millis int64, err error) func(string, int64) (int64, error) {
+	return func(name string, stored int64) (int64, error) {
+		if name == job {
+			return millis, err
+		}
+		return stored, nil
+	}
+}
+
+func showOwner(owner string) func([]driver.Entry) []driver.Entry {
+	return func(all []driver.Entry) []driver.Entry {
+		for i := range all {
+			all[i].Owner = owner
+		}
+		return all
 	}
 }
 
@@ -97,6 +131,9 @@ func leakConnection() {
 
 type mutantStore struct {
 	driver.Store
+	driver.Inspector
+	driver.Recorder
+	driver.Detacher // nil on files, whose Guarantees say so
 	mutant
 
 	active *atomic.Bool
@@ -115,16 +152,42 @@ func (s mutantStore) Do(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
+func (s mutantStore) ReadRecord(ctx context.Context, name string) (int64, error) {
+	millis, err := s.Recorder.ReadRecord(ctx, name)
+	if err == nil && s.active.Load() && s.record != nil {
+		return s.record(name, millis)
+	}
+	return millis, err
+}
+
+func (s mutantStore) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	all, err := s.Inspector.Inspect(ctx, name)
+	if s.active.Load() && s.inspect != nil {
+		all = s.inspect(all)
+	}
+	return all, err
+}
+
+func (s mutantStore) Resume(ctx context.Context, c *driver.Claim) {
+	if s.Detacher.Resume(ctx, c); s.resume != nil {
+		s.resume(c)
+	}
+}
+
 func (m mutant) spec() spec {
-	active := new(atomic.Bool)
+	active, setup := new(atomic.Bool), "file"
+	if m.onSQLite {
+		setup = "sqlite-table"
+	}
 	return spec{
-		setup: catalog.Named("file"), exceptions: m.exceptions,
+		setup: catalog.Named(setup), exceptions: m.exceptions,
 		opener: func(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
 			store, err := lock.OpenBackend(ctx, url)
 			if err != nil {
 				return nil, err
 			}
-			return lock.New(mutantStore{store, m, active}, opts...)
+			detacher, _ := store.(driver.Detacher)
+			return lock.New(mutantStore{store, store.(driver.Inspector), store.(driver.Recorder), detacher, m, active}, opts...)
 		},
 		action: Action{Operation: Operation(m.name), Do: func(c *Cell) {
 			active.Store(true)

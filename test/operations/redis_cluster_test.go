@@ -37,6 +37,7 @@ func init() {
 	except(
 		Exception{On: on, In: []Operation{Failover}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: splitBrain},
 		Exception{On: on, In: []Operation{Failover}, Outcome: LocksLost, Maybe: true, Because: splitBrain},
+		Exception{On: on, In: []Operation{Failover}, Outcome: PeriodsRepeat, Maybe: true, Because: splitBrain},
 	)
 }
 

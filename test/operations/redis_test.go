@@ -40,6 +40,7 @@ func init() {
 		},
 		Exception{On: single, In: []Operation{Failover}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: splitBrain},
 		Exception{On: single, In: []Operation{Failover}, Outcome: LocksLost, Maybe: true, Because: splitBrain},
+		Exception{On: single, In: []Operation{Failover}, Outcome: PeriodsRepeat, Maybe: true, Because: splitBrain},
 		Exception{
 			On: single, In: []Operation{Failover}, Outcome: TokensFall, Maybe: true,
 			Because: "Each master counts tokens by itself while both accept writes.",

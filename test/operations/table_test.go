@@ -46,6 +46,7 @@ func init() {
 	except(
 		Exception{On: servers, In: []Operation{Failover}, Variants: asynchronous, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: twoPrimaries},
 		Exception{On: servers, In: []Operation{Failover}, Variants: asynchronous, Outcome: TokensFall, Maybe: true, Because: twoPrimaries},
+		Exception{On: servers, In: []Operation{Failover}, Variants: asynchronous, Outcome: PeriodsRepeat, Maybe: true, Because: twoPrimaries},
 		Exception{
 			On: servers, In: []Operation{Failover}, Variants: []string{"synchronous"}, Outcome: LocksLost,
 			Because: "The old primary confirms no write without its standby. Locks end unless Lockers reach the new one within the TTL.",
