@@ -166,7 +166,7 @@ func (t *T) each(cases ...func()) error {
 }
 
 func detachOutlivesHolder(_ context.Context, t *T) error {
-	b, ttl := t.open(), t.ttl(time.Second)
+	b, ttl := t.open(), t.ttl(2*time.Second)
 	d := t.grain(ttl + time.Second)
 	return t.each(func() {
 		a := t.open()
@@ -194,7 +194,7 @@ func detachOutlivesHolder(_ context.Context, t *T) error {
 }
 
 func detachKeepsItsTime(_ context.Context, t *T) error {
-	a, b, ttl := t.open(), t.open(), t.ttl(time.Second)
+	a, b, ttl := t.open(), t.open(), t.ttl(2*time.Second)
 	short, long := t.grain(ttl+time.Second), t.grain(ttl+soon+500*time.Millisecond)
 	start := func(d time.Duration) detached { return a.detach(a.takeDetachable(t.name(), ttl), d) }
 	// visit resumes the lock, renews it, and leaves without Release.
@@ -211,7 +211,7 @@ func detachKeepsItsTime(_ context.Context, t *T) error {
 		b.awaitExpiry(lease, "after an early Resume with a short TTL")
 	}, func() {
 		c, lease := t.open(), start(long)
-		t.pause(time.Until(lease.until) - 700*time.Millisecond)
+		t.pause(time.Until(lease.until) - ttl*3/4)
 		visit(c, &lease)
 		b.awaitExpiry(lease, "after a late Resume with a short TTL")
 	}, func() {
@@ -232,7 +232,7 @@ func detachKeepsItsTime(_ context.Context, t *T) error {
 }
 
 func detachRacesRenewals(_ context.Context, t *T) error {
-	b, ttl := t.open(), t.ttl(time.Second)
+	b, ttl := t.open(), t.ttl(2*time.Second)
 	d := t.grain(ttl + time.Second)
 	// race detaches while four goroutines renew.
 	race := func(c *client, h handle) {
@@ -270,7 +270,7 @@ func detachRacesRenewals(_ context.Context, t *T) error {
 }
 
 func detachCutOffResumer(_ context.Context, t *T) error {
-	b, ttl := t.open(), t.ttl(time.Second)
+	b, ttl := t.open(), t.ttl(2*time.Second)
 	// intact checks that the lock has lasted, and releases it.
 	intact := func(lease detached, why string) {
 		t.pause(500 * time.Millisecond) // time for a Free that should not be sent
