@@ -135,7 +135,7 @@ func (c *client) runs(name string, scheduled time.Time, opts ...lock.Option) (ra
 }
 
 func recordOutlivesLock(_ context.Context, t *T) error {
-	a, b, name, ttl := t.open(), t.open(), t.name(), t.ttl(500*time.Millisecond)
+	a, b, name, ttl := t.open(), t.open(), t.name(), t.ttl(2*time.Second)
 	b.wantRecord(name, time.Time{}, "before the first job")
 	if !a.runs(name, period(1), lock.TTL(ttl)) {
 		return errors.New("the first period did not run")

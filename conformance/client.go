@@ -12,7 +12,7 @@ import (
 
 // handle has the methods of lock.Handle. The suite's own tests implement it to break
 // rules of the engine.
-type handle interface {
+type handle interface { //nolint:interfacebloat // as many as lock.Handle has
 	Name() string
 	Token() (lock.Token, bool)
 	Slot() int

@@ -228,7 +228,7 @@ func (b *jobClient) prolong(ctx context.Context, op string, c *driver.Claim) {
 	case err != nil:
 		c.Answer = driver.Answer{Err: err}
 		if b.flaw == "frees a lock whose reply was lost" {
-			go b.ask(context.WithoutCancel(ctx), question{Op: "release", Key: []byte(c.Name), ID: c.ID}) //nolint:errcheck // the flaw shows without it
+			go b.ask(context.WithoutCancel(ctx), question{Op: "release", Key: []byte(c.Name), ID: c.ID})
 		}
 	case a.Outcome == "lost":
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}

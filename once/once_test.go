@@ -48,7 +48,7 @@ func TestDo_WaiterTakesOverOnlyAfterAFailure(t *testing.T) {
 	for _, result := range []error{nil, errors.New("failed")} {
 		synctest.Test(t, func(t *testing.T) {
 			l := locktest.New(t)
-			go once.Do(t.Context(), l, "job", monday, func(context.Context, once.Run) error { //nolint:errcheck // it is result
+			go once.Do(t.Context(), l, "job", monday, func(context.Context, once.Run) error {
 				time.Sleep(time.Hour)
 				return result
 			})

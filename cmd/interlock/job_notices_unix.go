@@ -45,16 +45,16 @@ func (m *notices) waiting(n guardEvent) {
 		advice = "; to continue: " + n.Left.kill("CONT") + advice
 	}
 	text, pause := keeping+advice, firstJobReminder
-	switch {
-	case n.Wait == m.wait:
+	switch n.Wait {
+	case m.wait:
 		text, pause = fmt.Sprintf("after %s, still %s", short(time.Since(m.since)), text), nextJobReminder
-	case n.Wait == waitStopped:
+	case waitStopped:
 		text = "command is stopped; " + text
-	case n.Wait == waitStopping:
+	case waitStopping:
 		text = "command was asked to end and still runs; " + text
-	case n.Wait == waitDraining:
+	case waitDraining:
 		text = "command has ended; " + text
-	case n.Wait == waitTerminating:
+	case waitTerminating:
 		text = fmt.Sprintf("command died of %s; %s; sending SIGTERM, and SIGKILL in %s",
 			signalName(syscall.Signal(n.Signal)), keeping, short(m.job.grace))
 	}

@@ -17,7 +17,7 @@ import (
 const searchYears = 50
 
 // cronParser reads the five fields as Vixie cron does.
-var cronParser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
+var cronParser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
 	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps).WithMaxSearchYears(searchYears)
 
 // period is the value of --once-per: a duration or a cron expression.

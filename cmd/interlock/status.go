@@ -127,7 +127,7 @@ func (o *statusFlags) readRecord(ctx context.Context, l lock.Locker, name string
 	default:
 		newReporter(false, false).warn("record", "the last success is unknown: "+err.Error())
 	}
-	return last, nil
+	return last, nil //nolint:nilerr // the record is optional
 }
 
 func lastSuccess(ctx context.Context, l lock.Locker, name string, timeout time.Duration) (time.Time, error) {
