@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/leasetable"
 	"github.com/interlock-go/lock/sqltable"
 )
 
@@ -143,21 +144,13 @@ func openSQLite(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	return storeWithDB{s.(tableStore), dbCloser{db}}, nil
-}
-
-type tableStore interface {
-	driver.Store
-	driver.Waiter
-	driver.Inspector
-	driver.Recorder
-	driver.Detacher
+	return storeWithDB{s.(*leasetable.Store), dbCloser{db}}, nil
 }
 
 type storeWithDB struct {
-	tableStore
+	*leasetable.Store // with the optional interfaces of today, or of a release
 
 	db dbCloser
 }
 
-func (s storeWithDB) Close() error { return errors.Join(s.tableStore.Close(), s.db.Close()) }
+func (s storeWithDB) Close() error { return errors.Join(s.Store.Close(), s.db.Close()) }
