@@ -23,10 +23,15 @@ import (
 // A row of the table is a store or a fence.
 type row struct {
 	name string
-	// start returns the address of a new server. Each release gets its own.
-	start func(*testing.T) string
+	// start returns a new server. Each release gets its own.
+	start func(*testing.T) server
 	// check returns the text of a cell.
-	check func(t *testing.T, address string, old, current build) string
+	check func(t *testing.T, s server, old, current build) string
+}
+
+type server struct {
+	address string
+	admin   any // see catalog.Deployment
 }
 
 // feature is what a release must have for the row: see releases.txt.
@@ -101,8 +106,18 @@ func TestMixedVersions(t *testing.T) {
 }
 
 // store checks a store that may have tokens, and these options for several holders.
-func store(tokens bool, options ...string) func(*testing.T, string, build, build) string {
-	return func(t *testing.T, url string, old, current build) string {
+func store(tokens bool, options ...string) func(*testing.T, server, build, build) string {
+	return func(t *testing.T, s server, old, current build) string {
+		url := s.address
+		switch scheme, _, _ := strings.Cut(url, ":"); scheme {
+		case "postgres", "mysql":
+			must(t, checkLabel(t, s, old, current))
+		case "file", "zookeeper":
+			must(t, checkRecord(t, s, old, current))
+		default:
+			must(t, checkRecord(t, s, old, current))
+			must(t, checkDetached(t, s, old, current, sweepAge))
+		}
 		old1, new1, old2, new2 := old.open(t, url), current.open(t, url), old.open(t, url), current.open(t, url)
 		must(t, errors.Join(checkExclusion(old1, new1), checkExclusion(new1, old1)))
 		up, errUp := checkHandOff(old1, new1, tokens)
@@ -127,16 +142,17 @@ func store(tokens bool, options ...string) func(*testing.T, string, build, build
 	}
 }
 
-func fence(kind string) func(*testing.T, string, build, build) string {
-	return func(t *testing.T, address string, old, current build) string {
-		a, b := old.start(t, "fence", kind, address), current.start(t, "fence", kind, address)
+func fence(kind string) func(*testing.T, server, build, build) string {
+	return func(t *testing.T, s server, old, current build) string {
+		a, b := old.start(t, "fence", kind, s.address), current.start(t, "fence", kind, s.address)
 		must(t, errors.Join(checkFence(a, b, newName()), checkFence(b, a, newName())))
 		return "ok"
 	}
 }
 
 // redisFence also checks the upgrade step for a release that keeps the token under the resource's own name.
-func redisFence(t *testing.T, addrs string, old, current build) string {
+func redisFence(t *testing.T, s server, old, current build) string {
+	addrs := s.address
 	client := goredis.NewUniversalClient(&goredis.UniversalOptions{Addrs: strings.Split(addrs, ",")})
 	defer client.Close()
 	cell := "ok"
@@ -161,7 +177,8 @@ func redisFence(t *testing.T, addrs string, old, current build) string {
 	return cell
 }
 
-func httpFence(t *testing.T, database string, old, current build) string {
+func httpFence(t *testing.T, s server, old, current build) string {
+	database := s.address
 	must(t, checkHTTPFence(old.open(t, "memory://client"), current.start(t, "fence", "sqlite", database)))
 	must(t, checkHTTPFence(current.open(t, "memory://client"), old.start(t, "fence", "sqlite", database)))
 	return "ok"
@@ -169,7 +186,7 @@ func httpFence(t *testing.T, database string, old, current build) string {
 
 // plantedBreaks configures today's peer to behave as an incompatible version would.
 func plantedBreaks(t *testing.T, old, current build) {
-	addr := addrsOf("redis")(t)
+	addr := addrsOf("redis")(t).address
 	url := "redis://" + addr + "?fencing=counter"
 
 	otherKeys := current.open(t, url+"&prefix=other:")
@@ -185,8 +202,16 @@ func plantedBreaks(t *testing.T, old, current build) {
 	_, err = checkHandOff(lateRelease, old.open(t, url), true)
 	caught(t, err, "slow hand-off")
 
-	otherRecords := current.start(t, "fence", "redisfence", addrsOf("redis")(t))
+	otherRecords := current.start(t, "fence", "redisfence", addrsOf("redis")(t).address)
 	caught(t, checkFence(old.start(t, "fence", "redisfence", addr), otherRecords, newName()), "want stale, got ok")
+
+	// These rows look as if today's code had not protected them from sweeps.
+	caught(t, checkDetached(t, urlOf("sqlite-table", "")(t), old, current, 2*detachTime), "after the sweep")
+	table := urlOf("sqlite-table", "")(t)
+	must(t, current.open(t, table.address).do("close")) // it creates the table
+	table.admin.(*catalog.SQLite).Exec(t, `CREATE TRIGGER expire AFTER UPDATE OF record ON interlock_lease
+		BEGIN UPDATE interlock_lease SET keep_until = unixepoch() + 3600 WHERE name = NEW.name; END`)
+	caught(t, checkRecord(t, table, old, current), "after the clean-up")
 }
 
 // deploy starts a set-up without logins: a release may need other rights than today's code.
@@ -195,14 +220,19 @@ func deploy(t *testing.T, setup string) *catalog.Deployment {
 	return catalog.Named(setup).Deploy(t, catalog.Options{NoLogin: true, Tuned: setup != "zookeeper"})
 }
 
-func urlOf(setup, query string) func(*testing.T) string {
-	return func(t *testing.T) string { return deploy(t, setup).URL + query }
+func urlOf(setup, query string) func(*testing.T) server {
+	return func(t *testing.T) server {
+		d := deploy(t, setup)
+		return server{d.URL + query, d.Admin}
+	}
 }
 
-func addrsOf(setup string) func(*testing.T) string {
-	return func(t *testing.T) string { return strings.Join(deploy(t, setup).Addrs(), ",") }
+func addrsOf(setup string) func(*testing.T) server {
+	return func(t *testing.T) server { return server{address: strings.Join(deploy(t, setup).Addrs(), ",")} }
 }
 
-func mysqlDSN(t *testing.T) string { return deploy(t, "mysql").Admin.(*catalog.MySQL).Primary.DSN() }
+func mysqlDSN(t *testing.T) server {
+	return server{address: deploy(t, "mysql").Admin.(*catalog.MySQL).Primary.DSN()}
+}
 
-func sqliteFile(t *testing.T) string { return filepath.Join(t.TempDir(), "fence.db") }
+func sqliteFile(t *testing.T) server { return server{address: filepath.Join(t.TempDir(), "fence.db")} }

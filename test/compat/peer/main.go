@@ -1,5 +1,5 @@
 // Peer is one process of a mixed-version deployment. The tests build it against
-// each release and against today's code, so it uses only the API that all have.
+// each release and against today's code, so build tags select the API that not all have.
 //
 // It reads one command a line, as words, and answers each with a line: "ok" and a
 // result, "held" and the owner, "stale" and the highest token, or "error" and a text.
@@ -24,6 +24,9 @@ const commandTimeout = 20 * time.Second
 
 // options are those that "try" and "acquire" accept after the name.
 var options = map[string]lock.Option{}
+
+// commands are those that not every release has.
+var commands = map[string]func(ctx context.Context, p *peer, args []string) (string, error){}
 
 type peer struct {
 	locker lock.Locker
@@ -64,6 +67,8 @@ func (p *peer) do(verb string, args []string) (result string, err error) {
 		return p.take(ctx, p.locker.Acquire, args)
 	case "release":
 		err = errors.Join(p.held.Err(), p.held.Release(ctx))
+	case "close":
+		err = p.locker.Close()
 	case "fence": // KIND ADDRESS
 		p.raise, err = openFence(ctx, args[0], args[1])
 	case "raise": // RESOURCE TOKEN
@@ -76,6 +81,9 @@ func (p *peer) do(verb string, args []string) (result string, err error) {
 	case "request": // URL
 		return requestUnder(p.held, args[0])
 	default:
+		if command := commands[verb]; command != nil {
+			return command(ctx, p, args)
+		}
 		err = fmt.Errorf("unknown command %q", verb)
 	}
 	return "", err
