@@ -113,6 +113,8 @@ func (s *store) answerForJobs(q question, key string, e *storeEntry) (a answerLi
 		}
 	case "detach", "resume":
 		return s.prolong(q, key, e)
+	case "grants":
+		a.Token = s.grants[key]
 	case "list":
 		for name := range s.entries {
 			for _, e := range s.live(name) {
@@ -280,10 +282,16 @@ func (b *jobClient) Revoke(ctx context.Context, e driver.Entry) error {
 	return err
 }
 
-// Watch polls, which is enough to stand for a server that reports changes.
+// Watch polls, which is enough to stand for a server that reports changes. It also counts grants,
+// since a follower may see a holder that comes and goes between two polls.
 func (b *jobClient) Watch(ctx context.Context, name string, changed func()) error {
+	var lastGrants int64
 	for last := "unknown"; ; time.Sleep(100 * time.Millisecond) {
-		all, err := b.Inspect(ctx, name)
+		var all []driver.Entry
+		grants, err := b.ask(ctx, question{Op: "grants", Key: []byte(name)})
+		if err == nil {
+			all, err = b.Inspect(ctx, name)
+		}
 		if errors.Is(err, driver.ErrUnavailable) && b.flaw == "misses the end of a watch" {
 			<-ctx.Done()
 		}
@@ -294,9 +302,9 @@ func (b *jobClient) Watch(ctx context.Context, name string, changed func()) erro
 		for _, e := range all {
 			now += fmt.Sprint(e.ID, e.Lost)
 		}
-		if now != last && (now != "" || last == "unknown" || b.flaw != "reports no release") {
+		if (now != last || grants.Token != lastGrants) && (now != "" || last == "unknown" || b.flaw != "reports no release") {
 			changed()
 		}
-		last = now
+		last, lastGrants = now, grants.Token
 	}
 }

@@ -41,6 +41,7 @@ type store struct {
 
 	records  map[string]int64
 	recorded time.Time // when one was last written
+	grants   map[string]int64
 }
 
 type storeEntry struct {
@@ -78,6 +79,7 @@ func startStore(flaw string) (*conformance.Server, error) {
 	s := &store{
 		flaw: flaw, addr: "127.0.0.1:0", entries: make(map[string][]*storeEntry), next: make(map[string]*storeEntry), voids: make(map[string]bool), users: make(map[string]string),
 		queues: make(map[string][]string), conns: make(map[net.Conn]bool), waited: make(map[string]bool), records: make(map[string]int64),
+		grants: make(map[string]int64),
 	}
 	if err := s.start(); err != nil {
 		return nil, err
@@ -401,6 +403,7 @@ func (s *store) grant(q question, key string) answerLine {
 	default:
 		s.last++
 	}
+	s.grants[key]++
 	if s.owner == "" || s.flaw != "names its first owner for ever" {
 		s.owner = q.Owner
 	}

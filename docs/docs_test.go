@@ -94,7 +94,7 @@ func TestCommandHelp(t *testing.T) {
 // TestBackendPages wants the same headings, and the same first table, of each page.
 func TestBackendPages(t *testing.T) {
 	rows := []string{
-		"TTL", "A dead holder blocks others for", "A holder learns of a loss", "Order of waiters", "Several holders", "Fencing",
+		"TTL", "A dead holder blocks others for", "A holder learns of a loss", "Order of waiters", "Several holders", "Fencing", "Jobs",
 		"Names", "Rights needed", "Refused", "What breaks it",
 	}
 	want := []string{"How it works", "How it waits", "What breaks it", "Options"}

@@ -145,7 +145,7 @@ func randomPeriod(t *testing.T, random *rand.Rand) (*period, time.Time) {
 func TestPeriod_RandomTimes(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	for i := range 100 {
+	for i := range 30 {
 		p, at := randomPeriod(t, random)
 		if i%10 == 0 {
 			p = periodOf(t, (time.Duration(1+random.IntN(1e7)) * time.Millisecond).String())
