@@ -334,6 +334,7 @@ func (w *world) run(t *testing.T) {
 		}
 	}
 	w.startJobs(&wg, all, until)
+	checkFollower := w.follow(all[0])
 	wg.Go(func() {
 		rng := rand.New(rand.NewPCG(w.seed, 1000))
 		for time.Now().Before(until) {
@@ -350,6 +351,7 @@ func (w *world) run(t *testing.T) {
 	w.calm = true
 	w.mu.Unlock()
 	time.Sleep(time.Minute) // what is in the background ends, and places in line whose claims are forgotten
+	checkFollower(all[1])
 	for _, name := range []string{"a", "b", jobName, deployName} {
 		began := time.Now()
 		for i, l := range append(all, all...) { // who waits for a lock that is free is soon served

@@ -160,6 +160,7 @@ func TestSimulatorFindsJobFlaws_Long(t *testing.T) {
 		"a Resume without a reply frees the lock": {RuleDetached, RuleOne},
 		"Resume finds any lock":                   {RuleTicket, RuleOne},
 		"the resume lock lets two in":             {RuleOne},
+		"a watch reports nothing":                 {ruleFollower},
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			n, w := play(t, memoryStores, jobFlaw+flaw, 0, time.Now().Add(3*time.Minute))
