@@ -38,29 +38,29 @@ type lockRow struct {
 
 // queryLocks uses a separate connection, since all others may be in use.
 func (st *store) queryLocks(ctx context.Context, sql string, params ...string) ([]lockRow, error) {
+	rows, err := st.read(ctx, sql, params...)
+	if err != nil {
+		return nil, err
+	}
 	var all []lockRow
-	err := st.withConn(ctx, func(c *pgconn.PgConn) error {
-		rows, err := query(ctx, c, sql, params...)
-		labels := make(map[string][]int64) // by process
-		for _, row := range rows {
-			if number, _ := strconv.ParseInt(row[0], 10, 64); row[6] == "2" {
-				labels[row[2]] = append(labels[row[2]], number)
-			}
+	labels := make(map[string][]int64) // by process
+	for _, row := range rows {
+		if number, _ := strconv.ParseInt(row[0], 10, 64); row[6] == "2" {
+			labels[row[2]] = append(labels[row[2]], number)
 		}
-		for _, row := range rows {
-			if row[6] == "2" {
-				continue
-			}
-			f := lockRow{granted: row[1] == "true", pid: row[2]}
-			f.key, _ = strconv.ParseInt(row[0], 10, 64)
-			f.Name, f.ID, f.Left = Key(f.key), row[2]+" "+row[3], ttlOfApplication(row[5])
-			f.Client = fmt.Sprintf("%s, process %s of the server, %s", row[4], row[2], cmp.Or(row[5], "no name"))
-			decodeLabel(f.key, labels[f.pid], &f.Entry)
-			all = append(all, f)
+	}
+	for _, row := range rows {
+		if row[6] == "2" {
+			continue
 		}
-		return err
-	})
-	return all, err
+		f := lockRow{granted: row[1] == "true", pid: row[2]}
+		f.key, _ = strconv.ParseInt(row[0], 10, 64)
+		f.Name, f.ID, f.Left = Key(f.key), row[2]+" "+row[3], ttlOfApplication(row[5])
+		f.Client = fmt.Sprintf("%s, process %s of the server, %s", row[4], row[2], cmp.Or(row[5], "no name"))
+		decodeLabel(f.key, labels[f.pid], &f.Entry)
+		all = append(all, f)
+	}
+	return all, nil
 }
 
 // Inspect implements [driver.Inspector]. The waiters are in no particular order.

@@ -24,6 +24,7 @@ type store struct {
 	slots          slot.Numbered
 	dialer         *sessionDialer
 	standby        standby
+	reader         reader
 	poolerVerified atomic.Bool     // the pooler, if there is one, was found to keep a session for each client
 	noPLpgSQL      atomic.Bool     // waiters cannot use PL/pgSQL, so their timeouts are in the server's log
 	bg             taskgroup.Group // the making and keeping of sessions

@@ -1,0 +1,98 @@
+package postgres
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+const (
+	// Reads at most this far apart share a connection.
+	maxReadPause = 3 * time.Second
+	// maxReaderAge limits how long they go on reading a server that is no longer the primary.
+	maxReaderAge = 10 * time.Second
+)
+
+// reader has the connection of a caller that polls pg_locks, such as leader.Watch. A login costs
+// the server a process, and PgBouncer's only thread about 10 ms. A single read keeps none.
+type reader struct {
+	mu       sync.Mutex
+	lastRead driver.Instant
+	idle     *readerConn
+}
+
+type readerConn struct {
+	*pgconn.PgConn
+	opened driver.Instant
+}
+
+// read runs a query that changes nothing, on a connection that holds no locks.
+func (st *store) read(ctx context.Context, sql string, params ...string) ([][]string, error) {
+	c, polls := st.reader.take()
+	if c != nil {
+		rows, err := st.readOn(ctx, c, polls, sql, params)
+		if err == nil || ctx.Err() != nil { // else the connection may have ended while it was idle
+			return rows, err
+		}
+	}
+	pg, err := st.dial(ctx, dialOptions{ttl: time.Minute})
+	if err != nil {
+		return nil, classifyConnectError(ctx, err)
+	}
+	return st.readOn(ctx, &readerConn{pg, driver.Now()}, polls, sql, params)
+}
+
+// readOn runs the query, and then closes c or keeps it for the next.
+func (st *store) readOn(ctx context.Context, c *readerConn, keep bool, sql string, params []string) ([][]string, error) {
+	rows, err := query(ctx, c.PgConn, sql, params...)
+	left := min(maxReadPause, c.opened.Add(maxReaderAge).Left(driver.Now()))
+	if err != nil || !keep || left <= 0 {
+		_ = c.Close(context.WithoutCancel(ctx)) // it only asked
+		return rows, classifyError(err)
+	}
+	idle := &readerConn{c.PgConn, c.opened} // a new value, which no earlier timer knows
+	st.reader.put(idle)
+	st.bg.Go(func() {
+		select {
+		case <-time.After(left):
+		case <-st.life.Done():
+		}
+		st.reader.closeIfIdle(idle)
+	})
+	return rows, nil
+}
+
+// take returns the idle connection, if there is one, and whether the last read was recent.
+func (r *reader) take() (c *readerConn, polls bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := driver.Now()
+	c, polls = r.idle, !r.lastRead.IsZero() && now.Sub(r.lastRead) < maxReadPause
+	r.idle, r.lastRead = nil, now
+	return c, polls
+}
+
+func (r *reader) put(c *readerConn) {
+	r.mu.Lock()
+	c, r.idle = r.idle, c
+	r.mu.Unlock()
+	if c != nil {
+		_ = c.Close(context.Background()) // it only asked
+	}
+}
+
+func (r *reader) closeIfIdle(c *readerConn) {
+	r.mu.Lock()
+	idle := r.idle == c
+	if idle {
+		r.idle = nil
+	}
+	r.mu.Unlock()
+	if idle {
+		_ = c.Close(context.Background()) // it only asked
+	}
+}
