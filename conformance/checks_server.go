@@ -222,6 +222,9 @@ func locksSurviveRestart(ctx context.Context, t *T) error {
 		return fmt.Errorf("Extend after a crash of the server: %w", err)
 	}
 	a.freeOnceUp(h)
+	if records || detaches {
+		b = t.open() // a job's next process. A pool may still have broken connections, and Resume makes one attempt
+	}
 	if records {
 		b.wantRecord(name, period(1), "after a crash of the server")
 	}

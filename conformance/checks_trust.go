@@ -244,6 +244,7 @@ func extend(ctx context.Context, t *T) error {
 		return fmt.Errorf("%v after Extend by %v: %w", time.Since(began), longer, markTimeout(err))
 	}
 	// A shorter TTL does not shorten the time that was already confirmed.
+	t.must(markTimeout(a.extend(h, longer))) // so that the next requests have all of that time
 	before := h.Deadline()
 	if err := a.extend(h, ttl); err != nil {
 		return fmt.Errorf("Extend by a shorter TTL: %w", markTimeout(err))
