@@ -179,7 +179,7 @@ func TestAPI(t *testing.T) {
 		})
 	}
 	t.Run("planted", func(t *testing.T) {
-		broken := publicAPI(t, today(t), edit{"func TryDo(", "func tryDo("}, edit{"func Fenced(", "func Fenced(_ int, "})
+		broken := publicAPI(t, today(t), edit{"func TryDo(ctx context.Context, l Locker", "func tryDo(ctx context.Context, l Locker"}, edit{"func Fenced(", "func Fenced(_ int, "})
 		both := []string{"TryDo", "Fenced"}
 		caught(t, checkAPI(current, broken, nil, ""), "TryDo: removed")
 		caught(t, checkAPI(current, broken, nil, ""), "Fenced: changed")
