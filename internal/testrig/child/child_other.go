@@ -16,6 +16,8 @@ var errNeedsUnix = fmt.Errorf("%w on this system; run servers in containers", er
 
 func isolate(*exec.Cmd) {}
 
+func raisePriority(int) {}
+
 // Stop pauses the process.
 func (p *Process) Stop() error { return errors.ErrUnsupported }
 

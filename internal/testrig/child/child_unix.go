@@ -76,3 +76,7 @@ func (u *User) apply(cmd *exec.Cmd) {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(u.uid), Gid: uint32(u.gid)}
 	}
 }
+
+func raisePriority(pid int) {
+	_ = syscall.Setpriority(syscall.PRIO_PROCESS, pid, -15) // only root may
+}

@@ -27,6 +27,7 @@ type Server struct {
 	Interrupt       bool          // shut down with SIGINT, not SIGTERM
 	ShutdownTimeout time.Duration // until Shutdown kills it; 0: 3 s
 	Subgroups       bool          // its children have their own process groups, which get signals too
+	Urgent          bool          // it gets the processor before others, if this user may arrange that
 
 	mu      sync.Mutex
 	process *Process // the latest; nil before Start
@@ -53,6 +54,9 @@ func (s *Server) Start() error {
 	p, err := Start(cmd, nil)
 	if err != nil {
 		return err
+	}
+	if s.Urgent {
+		raisePriority(cmd.Process.Pid)
 	}
 	s.process = p
 	return nil

@@ -186,6 +186,7 @@ func startPgBouncer(ctx context.Context, p *Postgres, mode string, settings []st
 	config, users := filepath.Join(home, "pgbouncer.ini"), filepath.Join(home, "users.txt")
 	h := &process{tempDir: home, Server: child.Server{
 		Path: path, Args: []string{config}, Dir: home, LogFile: filepath.Join(home, "pgbouncer.log"), User: as, Interrupt: true,
+		Urgent: true, // its only thread needs 10 ms for each SCRAM login, and falls behind among hundreds of others
 	}}
 	probe := func(ctx context.Context, addr string) error { return (&Postgres{addr: addr}).probe(ctx) }
 	b := &PgBouncer{Member: &Member{addr: loopback(port), dir: home, host: h, probe: probe}}
