@@ -124,7 +124,7 @@ func distanceIsNoFault(ctx context.Context, t *T) error {
 		return fmt.Errorf("with a round trip of a twelfth of the TTL, %v, a lock was lost: %w", ttl/12, markTimeout(context.Cause(h.Context())))
 	case <-time.After(2 * ttl):
 	}
-	far.free(h)
+	far.freeOnceUp(h) // conflicts with the waiter's writes can take more round trips than one attempt has
 	if err := t.await("a client to get the lock from a high-latency client", opBound, waiting); err != nil {
 		return err
 	}
