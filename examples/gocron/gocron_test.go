@@ -29,7 +29,7 @@ func TestTask_FirstAttemptFails(t *testing.T) {
 			return nil
 		}
 		store, first := memory.NewStore(), time.Now().Add(time.Minute).UTC()
-		for i := range time.Duration(3) {
+		for i := range 3 {
 			locks, err := memory.New(t.Context(), store)
 			if err != nil {
 				t.Fatal(err)
@@ -41,7 +41,7 @@ func TestTask_FirstAttemptFails(t *testing.T) {
 			}
 			defer s.Shutdown()
 			_, err = s.NewJob(gocron.DurationJob(time.Minute), Task(locks, "mail", time.Minute, job),
-				gocron.WithStartAt(gocron.WithStartDateTime(first.Add(i*15*time.Second))))
+				gocron.WithStartAt(gocron.WithStartDateTime(first.Add(time.Duration(i)*15*time.Second))))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -50,8 +50,8 @@ func TestTask_FirstAttemptFails(t *testing.T) {
 		time.Sleep(10*time.Minute + 50*time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		for minute := range time.Duration(10) {
-			if period := first.Add(minute * time.Minute); attempts[period] != 2 {
+		for minute := range 10 {
+			if period := first.Add(time.Duration(minute) * time.Minute); attempts[period] != 2 {
 				t.Errorf("%d attempts at %v, want a failure and a success", attempts[period], period)
 			}
 		}

@@ -45,8 +45,8 @@ func TestAdd_FirstAttemptFails(t *testing.T) {
 		time.Sleep(10*time.Minute + 50*time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		for minute := range time.Duration(10) {
-			if period := start.Add((minute + 1) * time.Minute); attempts[period] != 2 {
+		for minute := range 10 {
+			if period := start.Add(time.Duration(minute+1) * time.Minute); attempts[period] != 2 {
 				t.Errorf("%d attempts at %v, want a failure and a success", attempts[period], period)
 			}
 		}
