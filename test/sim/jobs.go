@@ -256,7 +256,7 @@ func (c *jobCaller) work(h *lock.Handle, t *ticket) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.upTo(4*time.Second))
 	defer cancel()
 	if c.r.IntN(4) == 0 {
-		go h.Confirm(context.Background()) //nolint:errcheck // it only races with what follows
+		go h.Confirm(context.Background()) // it only races with what follows
 	}
 	if c.r.IntN(5) < 2 {
 		c.release(ctx, h, t)
