@@ -5,6 +5,7 @@ package operations
 import (
 	"context"
 	"fmt"
+	"iter"
 	"net"
 	"slices"
 	"strings"
@@ -219,4 +220,16 @@ func TestMutants_Long(t *testing.T) {
 			t.Errorf("the problems are %q, want %q:\n%s", r.problems, want, r.output)
 		}
 	})
+}
+
+// List and Revoke choose between two embedded interfaces: a Detacher is an Inspector too.
+
+var _ driver.Detacher = mutantStore{}
+
+func (s mutantStore) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
+	return s.Inspector.List(ctx, prefix)
+}
+
+func (s mutantStore) Revoke(ctx context.Context, e driver.Entry) error {
+	return s.Inspector.Revoke(ctx, e)
 }
