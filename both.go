@@ -18,7 +18,7 @@ import (
 func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
 	b := &both{}
 	for i, l := range [...]Locker{tokens, other} {
-		if isNil(l) || isNil(unwrap(l)) {
+		if unwrap(l) == nil {
 			return nil, fmt.Errorf("migrate: %w: nil Locker", ErrInvalid)
 		}
 		b.sides[i] = side{l, l.Guarantees()}
@@ -53,17 +53,6 @@ func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
 		b.start = 1
 	}
 	return New(b, opts...)
-}
-
-// unwrap returns the innermost Locker of l.
-func unwrap(l Locker) Locker {
-	for {
-		u, ok := l.(interface{ Unwrap() Locker })
-		if !ok {
-			return l
-		}
-		l = u.Unwrap()
-	}
 }
 
 // both is a store that takes each lock from two Lockers.

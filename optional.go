@@ -23,19 +23,28 @@ func optional[T any](s driver.Store, promised bool) (feature T, ok bool) {
 	return feature, ok
 }
 
-// innermost returns the Locker that New made under l and its wrappers.
-func innermost(l Locker) (*locker, error) {
+// unwrap returns the Locker under all wrappers of l, which may be nil.
+func unwrap(l Locker) Locker {
 	for !isNil(l) {
-		if o, ok := l.(*locker); ok {
-			return o, nil
-		}
 		u, ok := l.(interface{ Unwrap() Locker })
 		if !ok {
-			return nil, fmt.Errorf("%w: %T has no Unwrap method", ErrUnsupported, l)
+			return l
 		}
 		l = u.Unwrap()
 	}
-	return nil, fmt.Errorf("%w: nil Locker", ErrInvalid)
+	return nil
+}
+
+// innermost returns the Locker that New made under l and its wrappers.
+func innermost(l Locker) (*locker, error) {
+	switch l := unwrap(l).(type) {
+	case *locker:
+		return l, nil
+	case nil:
+		return nil, fmt.Errorf("%w: nil Locker", ErrInvalid)
+	default:
+		return nil, fmt.Errorf("%w: %T has no Unwrap method", ErrUnsupported, l)
+	}
 }
 
 // unsupported says that the store lacks a feature, and names the URL that has it on the same
@@ -49,6 +58,9 @@ func unsupported(g Guarantees, what string) error {
 
 // The exported methods below are not part of Locker. Packages once and leader reach them
 // through internal/engine/optional.
+
+// Innermost is innermost.
+func (option) Innermost(l Locker) (Locker, error) { return innermost(l) }
 
 // Publish returns the Option that sets driver.Claim.Publish.
 func (option) Publish() Option { return publish }

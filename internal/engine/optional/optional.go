@@ -16,6 +16,12 @@ type engine interface {
 	WatchHolders(ctx context.Context, name string, changed func()) error
 }
 
+// unexported has the functions of package lock that need no Locker. Every Option has them as methods.
+var unexported = lock.NoRenew().(interface {
+	Publish() lock.Option
+	Innermost(l lock.Locker) (lock.Locker, error)
+})
+
 // UseRecord calls use with the store's Recorder, and classifies its error. It returns when ctx
 // ends or after some seconds, even if use does not. It returns ErrUnsupported if the store
 // keeps no records.
@@ -37,22 +43,16 @@ func Watch(ctx context.Context, l lock.Locker, name string, changed func()) erro
 	return e.WatchHolders(ctx, name, changed)
 }
 
-// Publish returns the Option that sets [driver.Claim].Publish. It comes from another Option, not
-// from a Locker, so that it works through any wrapper.
-func Publish() lock.Option {
-	return lock.NoRenew().(interface{ Publish() lock.Option }).Publish()
-}
+// Publish returns the Option that sets [driver.Claim].Publish.
+func Publish() lock.Option { return unexported.Publish() }
 
 func find(ctx context.Context, l lock.Locker) (engine, error) {
-	for l != nil && ctx != nil {
-		if e, ok := l.(engine); ok {
-			return e, nil
-		}
-		u, ok := l.(interface{ Unwrap() lock.Locker })
-		if !ok {
-			return nil, fmt.Errorf("%w: %T has no Unwrap method", lock.ErrUnsupported, l)
-		}
-		l = u.Unwrap()
+	if ctx == nil {
+		return nil, fmt.Errorf("%w: nil Context", lock.ErrInvalid)
 	}
-	return nil, fmt.Errorf("%w: nil Context or Locker", lock.ErrInvalid)
+	l, err := unexported.Innermost(l)
+	if err != nil {
+		return nil, err
+	}
+	return l.(engine), nil
 }
