@@ -2,14 +2,13 @@ package etcd
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit"
 )
 
 var _ driver.Recorder = (*store)(nil)
@@ -72,9 +71,5 @@ func parseSuccess(kv *mvccpb.KeyValue) (int64, error) {
 	if kv.ModRevision == 0 {
 		return 0, nil
 	}
-	millis, err := strconv.ParseInt(string(kv.Value), 10, 64)
-	if err != nil || millis < 1 || millis > driver.MaxRecord {
-		return 0, fmt.Errorf("%w: malformed record in the key %s; remove it with interlock forget", lock.ErrRefused, kv.Key)
-	}
-	return millis, nil
+	return storekit.ParseRecord(string(kv.Value), "the key "+string(kv.Key))
 }

@@ -3,13 +3,12 @@ package zookeeper
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit"
 )
 
 // A node that is deleted and created again starts at version 0, so its version alone does not
@@ -105,9 +104,5 @@ func (r record) millis() (int64, error) {
 	if r.created == 0 {
 		return 0, nil
 	}
-	millis, err := strconv.ParseInt(r.data, 10, 64)
-	if err != nil || millis < 1 || millis > driver.MaxRecord {
-		return 0, fmt.Errorf("%w: malformed record in the node %s; remove it with interlock forget", lock.ErrRefused, r.path)
-	}
-	return millis, nil
+	return storekit.ParseRecord(r.data, "the node "+r.path)
 }
