@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ulid"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
@@ -53,9 +55,34 @@ func TestContainersAndExtraSessionsAreRemoved(t *testing.T) {
 	for _, h := range held {
 		must(t, h.Release(t.Context()))
 	}
-	within(t, 30*time.Second, "no container and one session is left", func() bool {
-		return figure(t, z, "zk_znode_count") == before && figure(t, z, "zk_global_sessions") == 1
-	})
+	within(t, 30*time.Second, "one session is left", func() bool { return figure(t, z, "zk_global_sessions") == 1 })
+	within(t, 30*time.Second, "no container is left", func() bool { return figure(t, z, "zk_znode_count") == before })
+}
+
+// An extra session must not end with deletions ahead of it: it would send only one batch of them.
+func TestExtraSession_EndsAfterItsDeletions(t *testing.T) {
+	t.Parallel()
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, KeepContainers: true})
+	st := storeOn(t, z.Addrs(), options(z))
+	before := figure(t, z, "zk_znode_count")
+	st.reserve(maxSessionBytes) // so that the claims get an extra session
+	var claims []*driver.Claim
+	for i := range 2 * pruneBatch {
+		c := &driver.Claim{Op: driver.Take, Name: fmt.Sprint(i), ID: ulid.New(), TTL: 4 * pruneDelay}
+		st.Do(t.Context(), []*driver.Claim{c})
+		if c.State != driver.Granted {
+			t.Fatalf("lock %d: %v, %v", i, c.State, c.Err)
+		}
+		c.Op, claims = driver.Free, append(claims, c)
+	}
+	for _, c := range claims {
+		st.Do(t.Context(), []*driver.Claim{c})
+		must(t, c.Err)
+	}
+	within(t, 30*time.Second, "no session is left", func() bool { return figure(t, z, "zk_global_sessions") == 0 })
+	if left := figure(t, z, "zk_znode_count") - before; left != 0 {
+		t.Errorf("%d containers are left", left)
+	}
 }
 
 // With one connection each, as many processes can run as maxClientCnxns allows.

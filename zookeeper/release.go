@@ -75,12 +75,14 @@ func (s *session) pruneLater(container string) {
 	defer s.mu.Unlock()
 	if s.containers == nil {
 		s.containers = make(map[string]struct{})
+		s.prunes.Add(1)
 		s.st.bg.Go(s.prune)
 	}
 	s.containers[container] = struct{}{}
 }
 
 func (s *session) prune() {
+	defer s.prunes.Add(-1)
 	select {
 	case <-time.After(pruneDelay):
 	case <-s.done:

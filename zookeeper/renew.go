@@ -94,7 +94,7 @@ func (s *session) keepAliveLoop() {
 		case <-tick.C:
 		}
 		switch live := s.pool.Live(s); {
-		case live == 0 && s.pool != s.st.pool:
+		case live == 0 && s.pool != s.st.pool && s.prunes.Load() == 0:
 			s.pool.Retire(s) // the peak that needed it is over
 		case live > 0 && last != nil:
 			// If the servers are far away, several may be under way at once.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -24,6 +25,8 @@ type session struct {
 	*client
 	ttl  time.Duration // the timeout that the servers set
 	pool *sessionPool  // nil if it is not for locks
+
+	prunes atomic.Int32 // calls of prune that have not returned
 
 	mu         sync.Mutex
 	trust      trust
