@@ -81,7 +81,7 @@ func (s section) replace(t *testing.T, text string) {
 // TestCommandHelp compares docs/command.md with the command's own help.
 func TestCommandHelp(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "interlock")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", raceFlag, "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
 		t.Fatalf("building the command: %v\n%s", err, out)
 	}
 	out, err := exec.CommandContext(t.Context(), program, "run", "--help").Output()

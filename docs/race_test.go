@@ -1,0 +1,5 @@
+//go:build race
+
+package docs
+
+func init() { raceFlag = "-race" }
