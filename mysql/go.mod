@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20261226114452-f7b0cf2ce407
+	github.com/interlock-go/lock v0.0.0-20261226121406-111c9eaf3621
 )
 
 require (
