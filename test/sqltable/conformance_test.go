@@ -52,9 +52,13 @@ func TestConformanceSQLite_Long(t *testing.T) {
 	conform(t, conformance.Subject{Without: without, SmallestPool: twoConnections}, func() *database {
 		// The suite commits 10,000 times, and SQLite flushes one commit at a time: with
 		// flushes, the suite's time limits would measure the disk. TestSQLite has them.
+		// The driver is the one with SQLite in C: the race detector makes the one in Go twenty
+		// times slower, so that on a busy machine it cannot renew 200 locks in time.
 		d := startSQLite(t)
-		d.url = d.with("synchronous=OFF")
-		return d
+		d.url = d.with("synchronous=OFF&driver=cgo")
+		// Two copies of SQLite in one process would drop each other's file locks.
+		d.driver, d.source = "sqlite3", strings.Replace(d.source, "_pragma=busy_timeout(20000)", "_busy_timeout=20000", 1)
+		return d.connect(t)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
+	_ "github.com/mattn/go-sqlite3"
 	_ "modernc.org/sqlite"
 
 	"github.com/interlock-go/lock"
@@ -27,7 +28,11 @@ var must = expect.OK
 // These schemes give the conformance suite, and its child processes, a user's sql.DB.
 func init() {
 	driver.Register(func(ctx context.Context, u *driver.URL) (driver.Store, error) {
-		pragmas := "?_pragma=journal_mode(WAL)&_pragma=busy_timeout(1000)&_pragma=synchronous(" + u.Str("synchronous", "FULL") + ")"
+		synchronous := u.Str("synchronous", "FULL")
+		if u.Str("driver", "") == "cgo" {
+			return openOnDB(ctx, u, "sqlite3", "/"+u.Path+"?_journal_mode=WAL&_busy_timeout=1000&_synchronous="+synchronous, sqltable.SQLite)
+		}
+		pragmas := "?_pragma=journal_mode(WAL)&_pragma=busy_timeout(1000)&_pragma=synchronous(" + synchronous + ")"
 		return openOnDB(ctx, u, "sqlite", "/"+u.Path+pragmas, sqltable.SQLite)
 	}, "sqlitedb")
 	driver.Register(func(ctx context.Context, u *driver.URL) (driver.Store, error) {
