@@ -15,7 +15,8 @@ const (
 	maxAge  = time.Minute
 	maxIdle = 15 * time.Second
 
-	// pingAfter is the idle time after which a connection is checked before use.
+	// pingAfter is the idle time after which a connection is checked before use. For that long
+	// after one has broken, all are: the same fault may have hit them.
 	pingAfter   = time.Second
 	pingTimeout = time.Second
 
@@ -45,6 +46,7 @@ type pool struct {
 	slots   chan struct{}             // has an element for each connection, from Connect to Release
 	open    atomic.Int64              // connections that are idle or in use
 	failed  atomic.Pointer[time.Time] // the last attempt to connect, if it failed
+	broke   atomic.Pointer[time.Time] // when a statement last left its connection broken
 	pending atomic.Pointer[time.Time] // since when attempts to connect have had no outcome
 
 	mu      sync.Mutex // for sending on idle and reserve
@@ -106,6 +108,11 @@ func (p *pool) get(ctx context.Context) (*member, error) {
 	for m := take(p.idle); m != nil; m = take(p.idle) {
 		if p.isReady(ctx, m) {
 			return m, nil
+		}
+	}
+	for p.shared != nil && p.justBroke() && p.shared.Stats().Idle > 0 { // drivers trust those that were used recently
+		if m, err := p.await(ctx); err != nil || p.isAlive(ctx, m) {
+			return m, err
 		}
 	}
 	return p.await(ctx)
@@ -241,11 +248,16 @@ func (p *pool) isReady(ctx context.Context, m *member) bool {
 
 // isAlive reports whether a connection works. If not, it drops it.
 func (p *pool) isAlive(ctx context.Context, m *member) bool {
-	if m.Broken() || time.Since(m.used) > pingAfter && m.Ping(ctx) != nil {
+	if m.Broken() || (time.Since(m.used) > pingAfter || p.justBroke()) && m.Ping(ctx) != nil {
 		p.drop(m)
 		return false
 	}
 	return true
+}
+
+func (p *pool) justBroke() bool {
+	broke := p.broke.Load()
+	return broke != nil && time.Since(*broke) <= pingAfter
 }
 
 // put takes back a connection that works, which makes the reserve unnecessary.
@@ -267,6 +279,7 @@ func (p *pool) put(m *member) {
 // putFailed takes back a connection whose server may be unable to serve.
 func (p *pool) putFailed(m *member) {
 	if m.Broken() {
+		p.broke.Store(new(time.Now()))
 		p.drop(m)
 		return
 	}

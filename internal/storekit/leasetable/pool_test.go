@@ -1,0 +1,104 @@
+package leasetable
+
+import (
+	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+)
+
+// resetConn is a connection that, like pgx's, notices a reset only when it sends something.
+type resetConn struct {
+	slowConn
+	resets *atomic.Int32
+	opened int32 // after so many resets
+}
+
+func (c *resetConn) Ping(context.Context) error {
+	if c.resets.Load() == c.opened {
+		return nil
+	}
+	c.broken.Store(true)
+	return errors.New("connection reset by peer")
+}
+
+func (c *resetConn) Exec(ctx context.Context, _ string, _ ...any) (int64, error) {
+	return 1, c.Ping(ctx)
+}
+
+// A restart resets all connections, also one that is in use while another finds that out.
+func TestExec_ResetCostsOneStatement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var resets atomic.Int32
+		table := &table{dialect: Postgres, pool: newPool(Source{Size: 4, Close: func() {}, Connect: func(context.Context) (Conn, error) {
+			return &resetConn{resets: &resets, opened: resets.Load()}, nil
+		}})}
+		defer table.Close()
+		inUse, err := table.pool.get(t.Context())
+		if err := errors.Join(err, table.exec(t.Context(), "")); err != nil {
+			t.Fatal(err)
+		}
+		resets.Add(1)
+		if table.exec(t.Context(), "") == nil {
+			t.Fatal("a statement succeeded on a connection that was reset")
+		}
+		table.pool.put(inUse)
+		if err := table.exec(t.Context(), ""); err != nil {
+			t.Errorf("the next statement: %v", err)
+		}
+	})
+}
+
+// resetConnector makes resetConns for database/sql.
+type resetConnector struct {
+	sqldriver.Connector
+	resets atomic.Int32
+}
+
+func (c *resetConnector) Connect(context.Context) (sqldriver.Conn, error) {
+	return &resetSQLConn{conn: resetConn{resets: &c.resets, opened: c.resets.Load()}}, nil
+}
+
+type resetSQLConn struct {
+	sqldriver.Conn
+	conn resetConn
+}
+
+func (c *resetSQLConn) Ping(ctx context.Context) error { return c.conn.Ping(ctx) }
+func (c *resetSQLConn) IsValid() bool                  { return !c.conn.Broken() }
+func (c *resetSQLConn) Close() error                   { return nil }
+
+func (c *resetSQLConn) ExecContext(ctx context.Context, _ string, _ []sqldriver.NamedValue) (sqldriver.Result, error) {
+	return sqldriver.RowsAffected(1), c.Ping(ctx)
+}
+
+func TestExec_ResetOfTheApplicationsPoolCostsOneStatement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		connector := new(resetConnector)
+		db := sql.OpenDB(connector)
+		defer db.Close()
+		conns := make([]*sql.Conn, 5)
+		db.SetMaxIdleConns(len(conns))
+		for i := range conns {
+			var err error
+			if conns[i], err = db.Conn(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, conn := range conns {
+			conn.Close()
+		}
+		table := &table{dialect: Postgres, pool: newPool(Borrow(db))}
+		defer table.Close()
+		connector.resets.Add(1)
+		if table.exec(t.Context(), "") == nil {
+			t.Fatal("a statement succeeded on a connection that was reset")
+		}
+		if err := table.exec(t.Context(), ""); err != nil {
+			t.Errorf("the next statement: %v", err)
+		}
+	})
+}
