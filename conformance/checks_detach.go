@@ -116,7 +116,7 @@ func detachOutlivesHolder(_ context.Context, t *T) error {
 
 func detachKeepsItsTime(_ context.Context, t *T) error {
 	a, b, ttl := t.open(), t.open(), t.ttl(2*time.Second)
-	short, long := t.grain(ttl+time.Second), t.grain(ttl+soon+500*time.Millisecond)
+	short, long := t.grain(ttl+time.Second), t.grain(ttl+t.expiryLag()+500*time.Millisecond)
 	start := func(d time.Duration) detached { return a.detach(a.takeDetachable(t.name(), ttl), d) }
 	// visit resumes the lock, renews it, and leaves without Release.
 	visit := func(c *client, lease *detached) {

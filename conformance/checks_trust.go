@@ -254,7 +254,7 @@ func extend(ctx context.Context, t *T) error {
 	}
 	if g.Ends == lock.EndsClock {
 		b.mustBeHeldBy(h, "a shorter TTL does not end what was confirmed")
-		b.mustBeFree(name, longer+soon, "no Extend followed")
+		b.mustBeFree(name, longer+t.expiryLag(), "no Extend followed")
 		return nil
 	}
 	a.free(h)

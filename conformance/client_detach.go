@@ -71,11 +71,11 @@ func (c *client) resume(d detached, opts ...lock.Option) handle {
 // awaitExpiry waits for a detached lock, and checks when it is granted, and with which token.
 func (c *client) awaitExpiry(d detached, what string) {
 	t := c.t
-	next := c.takeWithin(time.Until(d.latest)+2*soon, d.name, t.withToken(lock.TTL(t.ttl(20*time.Second)))...)
+	next := c.takeWithin(time.Until(d.latest)+t.expiryLag()+soon, d.name, t.withToken(lock.TTL(t.ttl(20*time.Second)))...)
 	if early := time.Until(d.until); early > 0 {
 		t.fail("another got the lock %v too early, %s: %w", early, what, errTwo)
 	}
-	if late := time.Since(d.latest); late > soon {
+	if late := time.Since(d.latest); late > t.expiryLag() {
 		t.must(timingf("another got the lock %v too late, %s", late, what))
 	}
 	if token, ok := next.Token(); ok && token <= d.token {

@@ -144,6 +144,10 @@ func (t *T) grain(d time.Duration) time.Duration {
 	return (d + time.Second - 1).Truncate(time.Second)
 }
 
+// expiryLag is the time within which a lock that was renewed must reach a waiter after its expiry.
+// If the store's clock has only seconds, both the renewal and the expiry are rounded up.
+func (t *T) expiryLag() time.Duration { return t.grain(soon + time.Millisecond) }
+
 // settled returns the proxy's count of requests once it no longer grows: a client may send
 // acknowledgements shortly after an answer.
 func (t *T) settled(p *faultproxy.Proxy) int64 {
