@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"sync/atomic"
+
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -11,6 +13,7 @@ type claimState struct {
 	slot       string        // "#" and the number of a slot that was granted
 	polls      int32         // how many Takes in a row have queued without a subscription
 	unanswered bool          // a Take had no answer: a copy of it may come late
+	renewed    atomic.Bool   // it was held for so long that the server may have lost its scripts
 }
 
 // exchange is one request of a call, with the memory that it points to. It is not part of

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -74,6 +75,25 @@ func TestFarServer_Long(t *testing.T) {
 		})
 	}
 	holders.Wait()
+}
+
+func TestRelease_AfterScriptFlushTakesOneRequest(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	l := openLocker(t, s.url(""))
+	for _, kind := range []lock.Option{lock.Slots(1), lock.Shared()} {
+		h, err := l.Acquire(t.Context(), "n", kind, lock.MaxWait(10*time.Second))
+		must(t, err)
+		must(t, h.Extend(t.Context(), time.Minute))
+		must(t, s.admin().ScriptFlush(t.Context()).Err())
+		must(t, s.admin().ConfigResetStat(t.Context()).Err())
+		must(t, h.Release(t.Context()))
+		stats, err := s.admin().Info(t.Context(), "commandstats").Result()
+		must(t, err)
+		if strings.Contains(stats, "cmdstat_evalsha:") || !strings.Contains(stats, "cmdstat_eval:") {
+			t.Errorf("want the script's source without a try of its digest:\n%s", stats)
+		}
+	}
 }
 
 // A wait that ends while the waiter looks again ends with what the server said

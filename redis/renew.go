@@ -12,6 +12,9 @@ import (
 
 // renew renews the exclusive locks with one script, and each shared hold with its own.
 func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
+	for _, c := range claims {
+		c.Data.(*claimState).renewed.Store(true)
+	}
 	isShared := func(c *driver.Claim) bool { return c.Others > 0 }
 	if slices.ContainsFunc(claims, isShared) {
 		var exclusive, shared []*driver.Claim

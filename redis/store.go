@@ -91,6 +91,9 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 				x.Request = s.acquireRequest(c, x)
 			} else {
 				x.Request = s.releaseRequest(c)
+				if i == 0 && c.Data.(*claimState).renewed.Load() {
+					x.UseSource() // see scriptAt
+				}
 			}
 			requests[i] = &x.Request
 		}

@@ -62,6 +62,9 @@ func Command(args ...any) Request {
 	return Request{Cmd: goredis.NewCmd(context.Background(), args...)}
 }
 
+// UseSource makes a script's request send the source, as for [Script.Whole].
+func (r *Request) UseSource() { r.Args()[0], r.Args()[1] = "eval", r.source }
+
 // NoRetry tells go-redis never to repeat the request, which may have been carried out.
 func (Request) NoRetry() bool { return true }
 
@@ -144,7 +147,7 @@ func sendSources(ctx context.Context, client goredis.UniversalClient, mode sendM
 	var again []*Request
 	for _, r := range requests {
 		if r.isUnknown() {
-			r.Args()[0], r.Args()[1] = "eval", r.source
+			r.UseSource()
 			again = append(again, r)
 		}
 	}
