@@ -18,8 +18,9 @@ import (
 // freeing removes a claim from the store after a release, a loss or a failed
 // acquisition. It retries until nothing is left there, even if nobody waits for it.
 type freeing struct {
-	h     *Handle
-	trust driver.Instant // the end of trust in the lock
+	h      *Handle
+	trust  driver.Instant // the end of trust in the lock
+	expiry driver.Instant // a lock that ended late is left at the store until then
 
 	revoked atomic.Bool // Release has revoked the resumed claim: see resume_release.go
 
@@ -37,7 +38,11 @@ type freeing struct {
 
 // newFreeing returns the cleanup of h. h.mu is held.
 func newFreeing(h *Handle, late bool) *freeing {
-	return &freeing{h: h, trust: h.trust, late: late, pause: backoff.Exponential{Min: 50 * time.Millisecond, Max: 2 * time.Second}}
+	f := &freeing{h: h, trust: h.trust, late: late, pause: backoff.Exponential{Min: 50 * time.Millisecond, Max: 2 * time.Second}}
+	if late {
+		f.expiry = h.expiry()
+	}
+	return f
 }
 
 // background is the ctx of work that nobody waits for. It has ended already.
@@ -90,6 +95,21 @@ func (f *freeing) start(ctx context.Context) (a *attempt, began bool) {
 	f.mu.Unlock()
 	f.send(ctx, a)
 	return a, true
+}
+
+// startIfDue is due, unless work may still run under the lock: then it schedules the first
+// attempt. A call from the scheduler does not prove that it is time, since it may have been
+// under way for a renewal or for MaxHold when the lock was lost.
+func (f *freeing) startIfDue(now driver.Instant) {
+	f.mu.Lock()
+	early := f.first.done == nil && !f.expiry.Reached(now)
+	if early {
+		f.h.l.scheduler.Set(&f.h.entry, f.expiry, now)
+	}
+	f.mu.Unlock()
+	if !early {
+		f.due()
+	}
 }
 
 // due makes an attempt that nobody waits for, unless one is under way.

@@ -248,10 +248,6 @@ func (h *Handle) lose(cause LossCause, why error) error {
 	lost := lostError(h.name, cause, why)
 	first := h.ended == nil
 	h.end(lost)
-	left := h.asked.Add(h.ttl) // until then, and for Grace, the store may have it
-	if h.bounded() && h.trust.Sub(left) > 0 {
-		left = h.trust
-	}
 	h.mu.Unlock()
 	if !h.wasHeld() { // activate returns the error
 		return lost
@@ -272,14 +268,22 @@ func (h *Handle) lose(cause LossCause, why error) error {
 	case (cause == CauseTaken || cause == CauseSessionEnded) && !errors.Is(why, driver.ErrRevoked):
 		h.free(false).start(background)
 	case h.bounded() && (cause == CauseExpired || h.l.clocked):
-		f := h.free(true)
-		if left = left.Add(h.grace); h.keepUntil().Sub(left) > 0 {
+		if f := h.free(true); h.keepUntil().Sub(f.expiry) > 0 {
 			f.start(background) // the store keeps others out until the end of MinHold
 		} else {
-			h.l.scheduler.Set(&h.entry, left, now) // not now: work may still run under it
+			h.l.scheduler.Set(&h.entry, f.expiry, now) // not now: work may still run under it
 		}
 	}
 	return lost
+}
+
+// expiry returns until when the store may have the lock, Grace included. h.mu is held.
+func (h *Handle) expiry() driver.Instant {
+	at := h.asked.Add(h.ttl)
+	if h.bounded() && h.trust.Sub(at) > 0 {
+		at = h.trust
+	}
+	return at.Add(h.grace)
 }
 
 // end ends the Context. h.mu is held.

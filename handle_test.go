@@ -241,6 +241,26 @@ func TestLostAfterExtendsIsNotFreedEarly(t *testing.T) {
 	})
 }
 
+// The scheduler may be on its way to a lock while another goroutine finds that it is lost.
+func TestLoss_ConcurrentSchedulerCallFreesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		l, _ := on(t, f)
+		h := must(t, l, TTL(tenTTL), MaxHold(time.Second))
+		time.Sleep(time.Second)
+		synctest.Wait()
+		h.l.due([]*Handle{h}, driver.Now())
+		time.Sleep(tenTTL - time.Second - time.Millisecond)
+		if _, _, releases := f.counts(); releases != 0 {
+			t.Error("the entry was freed before its expiry")
+		}
+		time.Sleep(2 * time.Millisecond)
+		if _, _, releases := f.counts(); releases != 1 {
+			t.Errorf("%d releases at the expiry, want 1", releases)
+		}
+	})
+}
+
 // A store may grant a waiter the lock for a moment that is shorter than Grace.
 func TestGraceAboveAGrantForAMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

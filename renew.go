@@ -26,7 +26,7 @@ func (l *locker) due(hs []*Handle, now driver.Instant) {
 		f := h.freeing
 		h.mu.Unlock()
 		if f != nil {
-			f.due()
+			f.startIfDue(now)
 			continue
 		}
 		_ = h.errAt(now)
