@@ -83,12 +83,11 @@ func loseLockBeforeWriteBack(w *World) {
 	slow, fast := w.open(), w.open()
 	var done sync.WaitGroup
 	done.Go(slow.cycle)
-	for !w.isGranted() && w.over.Err() == nil {
-		time.Sleep(w.latency / 10)
-	}
+	var delayed sync.WaitGroup
 	for _, l := range slow.links {
-		l.silence(toClient, time.Now().Add(500*time.Millisecond))
+		delayed.Go(func() { l.delayGrant(500 * time.Millisecond) })
 	}
+	delayed.Wait()
 	time.Sleep(10 * w.latency)
 	for _, s := range w.servers {
 		s.now().Del(keyOf("a"))
@@ -97,15 +96,17 @@ func loseLockBeforeWriteBack(w *World) {
 	done.Wait()
 }
 
-// isGranted reports whether a majority has an entry for the lock "a".
-func (w *World) isGranted() bool {
-	n := 0
-	for _, s := range w.servers {
-		if s.entry("a") != "" {
-			n++
+// delayGrant waits until the server has an entry for the lock "a", and delays its reply by d. An
+// earlier delay could hold up the handshake of a connection, and so the request itself.
+func (l *link) delayGrant(d time.Duration) {
+	w := l.client.w
+	for began := time.Now(); l.server.entry("a") == ""; time.Sleep(w.latency / 10) {
+		if time.Since(began) > d {
+			w.fail(RuleReach, "a", "%s has not granted the lock within %v", l.server.name, d)
+			return
 		}
 	}
-	return n >= w.quorum()
+	l.silence(toClient, time.Now().Add(d))
 }
 
 // rotateMajorities hides another server from each client.
