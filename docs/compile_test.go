@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/interlock-go/lock/internal/testrig/child"
 )
 
 // preamble declares what the pages' Go uses and does not show. A block of
@@ -54,9 +56,6 @@ var importsOf = map[string]string{
 	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
 }
 
-// raceFlag is as in this test's own build, so that the tests' builds find their packages in the cache.
-var raceFlag = "-race=false"
-
 // TestGoCompiles compiles the Go of all pages.
 func TestGoCompiles(t *testing.T) {
 	overlay := map[string]string{}
@@ -94,7 +93,7 @@ func TestGoCompiles(t *testing.T) {
 	if err := os.WriteFile(list, replace, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.CommandContext(t.Context(), "go", "build", raceFlag, "-overlay", list, "-o", os.DevNull, "./pages").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "build", child.RaceFlag(), "-overlay", list, "-o", os.DevNull, "./pages").CombinedOutput()
 	if err != nil {
 		t.Errorf("the Go in the pages does not compile: %v\n%s", err, out)
 	}

@@ -22,10 +22,7 @@ import (
 )
 
 // The tests run the program as users do: built, as a process of its own.
-var (
-	program    string
-	buildFlags []string
-)
+var program string
 
 // heedSignals has the programs under test not inherit that a signal is ignored,
 // as under nohup.
@@ -49,7 +46,7 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(dir)
 		program = filepath.Join(dir, "interlock")
-		build := exec.Command("go", append(append([]string{"build", "-o", program}, buildFlags...), ".")...)
+		build := exec.Command("go", "build", child.RaceFlag(), "-o", program, ".")
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, "build interlock:", err)

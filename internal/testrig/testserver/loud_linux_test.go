@@ -3,10 +3,10 @@ package testserver
 import (
 	"os"
 	"os/exec"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/interlock-go/lock/internal/testrig/child"
 )
 
 // TestSkipIsSeen runs a test without its server as a person does: the package
@@ -14,12 +14,7 @@ import (
 // passing package prints.
 func TestSkipIsSeen(t *testing.T) {
 	t.Parallel()
-	args := []string{"test", "-count=1", "-run", "^TestRedisLife$"}
-	// With the same flags as this test everything but the last step is built.
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		args = append(args, "-race")
-	}
-	run := exec.CommandContext(t.Context(), "go", append(args, ".")...)
+	run := exec.CommandContext(t.Context(), "go", "test", child.RaceFlag(), "-count=1", "-run", "^TestRedisLife$", ".")
 	run.Env = append(os.Environ(), "INTERLOCK_SERVERS=env", "INTERLOCK_REDIS_ADDR=", "INTERLOCK_REQUIRE=")
 	out, err := run.CombinedOutput()
 	if err != nil {

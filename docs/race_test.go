@@ -1,5 +1,0 @@
-//go:build race
-
-package docs
-
-func init() { raceFlag = "-race" }
