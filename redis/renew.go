@@ -53,13 +53,11 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// scriptAt returns the form of a script for a place in a pipeline. The first request has the source,
-// since a server that is far away leaves time for only one round trip. The others can then use the digest.
-func scriptAt(script *redisconn.Script, place int) *redisconn.Script {
-	if place == 0 {
-		return script.Whole()
-	}
-	return script
+// sendRenewals sends the first script with its source, since a server that is far away leaves
+// time for only one round trip.
+func (s *store) sendRenewals(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) error {
+	requests[0].UseSource()
+	return s.send(ctx, claims, requests)
 }
 
 // renewExclusive renews claims in one round trip. batch, the number of locks in each script, is
@@ -78,10 +76,10 @@ func (s *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batc
 		for _, c := range chunk[1:] {
 			args = append(args, &c.ID, c.TTL.Milliseconds())
 		}
-		x.Request = scriptAt(renewScript, len(requests)).Run(batch, args...)
+		x.Request = renewScript.Run(batch, args...)
 		requests = append(requests, &x.Request)
 	}
-	replicaErr := s.send(ctx, claims, requests)
+	replicaErr := s.sendRenewals(ctx, claims, requests)
 	for i, c := range claims {
 		x := &exchanges[i/batch]
 		switch reply, _ := x.Val().([]any); {
@@ -109,10 +107,10 @@ func (s *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 		e := c.Data.(*claimState)
 		// It names no key that may be missing: a Cluster that moves the slot would refuse it.
 		args := append(make([]any, 0, 9), &e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders())
-		x.Request = scriptAt(renewSharedScript, i).Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, e.slot)...)
+		x.Request = renewSharedScript.Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, e.slot)...)
 		requests[i] = &x.Request
 	}
-	replicaErr := s.send(ctx, claims, requests)
+	replicaErr := s.sendRenewals(ctx, claims, requests)
 	for i, c := range claims {
 		switch answer, ok := requests[i].Val().(int64); {
 		case !ok:

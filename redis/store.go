@@ -92,7 +92,7 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 			} else {
 				x.Request = s.releaseRequest(c)
 				if i == 0 && c.Data.(*claimState).renewed.Load() {
-					x.UseSource() // see scriptAt
+					x.UseSource() // see sendRenewals
 				}
 			}
 			requests[i] = &x.Request

@@ -128,8 +128,11 @@ func CheckRights(ctx context.Context, client goredis.UniversalClient, prefix, ch
 		counter = "1"
 	}
 	var r Request
-	for _, script := range []*Script{rightsScript.Whole(), rightsScript} { // tests EVAL, then EVALSHA
-		r = script.Run(3, lock, lock+queueSuffix, lock+waitersSuffix, counter, channels+"rights", checkup.IsReadOnly(ctx))
+	for _, source := range []bool{true, false} { // tests EVAL, then EVALSHA
+		r = rightsScript.Run(3, lock, lock+queueSuffix, lock+waitersSuffix, counter, channels+"rights", checkup.IsReadOnly(ctx))
+		if source {
+			r.UseSource()
+		}
 		if Send(ctx, client, &r); r.Err() != nil {
 			return false, Explain(r.Err())
 		}

@@ -18,27 +18,19 @@ import (
 
 // Script is a Lua script, which the server runs as one step.
 type Script struct {
-	verb, name any // how a request names it: EVALSHA and its digest, or EVAL and its source
-	source     any // a string, boxed once
-	whole      *Script
+	digest, source any // strings, boxed once
 }
 
 // NewScript returns the script with this source.
 func NewScript(source string) *Script {
 	sum := sha1.Sum([]byte(source)) //nolint:gosec // as above
-	whole := &Script{verb: "eval", name: source, source: source}
-	whole.whole = whole
-	return &Script{"evalsha", hex.EncodeToString(sum[:]), source, whole}
+	return &Script{hex.EncodeToString(sum[:]), source}
 }
-
-// Whole returns the same script, but its requests have the source, not the digest: a digest
-// that the server does not know costs another round trip.
-func (s *Script) Whole() *Script { return s.whole }
 
 // Run returns a request that runs the script. The first of args are its KEYS; keys is their
 // number.
 func (s *Script) Run(keys int, args ...any) Request {
-	all := append(make([]any, 0, 3+len(args)), s.verb, s.name, keys)
+	all := append(make([]any, 0, 3+len(args)), "evalsha", s.digest, keys)
 	r := Command(append(all, args...)...)
 	r.SetFirstKeyPos(3)
 	r.source = s.source
@@ -62,7 +54,8 @@ func Command(args ...any) Request {
 	return Request{Cmd: goredis.NewCmd(context.Background(), args...)}
 }
 
-// UseSource makes a script's request send the source, as for [Script.Whole].
+// UseSource makes a script's request send the source: a digest that the server does not know
+// costs another round trip. Later requests of the same pipeline can then use the digest.
 func (r *Request) UseSource() { r.Args()[0], r.Args()[1] = "eval", r.source }
 
 // NoRetry tells go-redis never to repeat the request, which may have been carried out.
