@@ -238,7 +238,7 @@ func (p *pool) isReady(ctx context.Context, m *member) bool {
 		p.put(m)
 		return false
 	}
-	if time.Since(m.used) <= pingAfter {
+	if !p.needsPing(m) {
 		return p.isAlive(ctx, m)
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
@@ -248,12 +248,14 @@ func (p *pool) isReady(ctx context.Context, m *member) bool {
 
 // isAlive reports whether a connection works. If not, it drops it.
 func (p *pool) isAlive(ctx context.Context, m *member) bool {
-	if m.Broken() || (time.Since(m.used) > pingAfter || p.justBroke()) && m.Ping(ctx) != nil {
+	if m.Broken() || p.needsPing(m) && m.Ping(ctx) != nil {
 		p.drop(m)
 		return false
 	}
 	return true
 }
+
+func (p *pool) needsPing(m *member) bool { return time.Since(m.used) > pingAfter || p.justBroke() }
 
 func (p *pool) justBroke() bool {
 	broke := p.broke.Load()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // resetConn is a connection that, like pgx's, notices a reset only when it sends something.
@@ -48,6 +49,38 @@ func TestExec_ResetCostsOneStatement(t *testing.T) {
 		table.pool.put(inUse)
 		if err := table.exec(t.Context(), ""); err != nil {
 			t.Errorf("the next statement: %v", err)
+		}
+	})
+}
+
+// forgottenConn is a connection whose server never answers.
+type forgottenConn struct{ slowConn }
+
+func (*forgottenConn) Ping(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestExec_PingAfterABreakHasATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logins atomic.Int32
+		table := &table{dialect: Postgres, pool: newPool(Source{Size: 4, Close: func() {}, Connect: func(context.Context) (Conn, error) {
+			if logins.Add(1) == 1 {
+				return new(forgottenConn), nil
+			}
+			return new(slowConn), nil
+		}})}
+		defer table.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*pingTimeout)
+		defer cancel()
+		forgotten, err := table.pool.get(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		table.pool.put(forgotten)
+		table.pool.broke.Store(new(time.Now()))
+		if err := table.exec(ctx, "1ms"); err != nil {
+			t.Errorf("a statement after another connection broke: %v", err)
 		}
 	})
 }
