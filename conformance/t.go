@@ -145,8 +145,14 @@ func (t *T) grain(d time.Duration) time.Duration {
 }
 
 // expiryLag is the time within which a lock that was renewed must reach a waiter after its expiry.
-// If the store's clock has only seconds, both the renewal and the expiry are rounded up.
-func (t *T) expiryLag() time.Duration { return t.grain(soon + time.Millisecond) }
+// If the store's clock has only seconds, both the renewal and the expiry are rounded up. Such a
+// store cannot offer a TTL of one second.
+func (t *T) expiryLag() time.Duration {
+	if t.promise().MinTTL <= time.Second {
+		return soon
+	}
+	return t.grain(soon + time.Millisecond)
+}
 
 // settled returns the proxy's count of requests once it no longer grows: a client may send
 // acknowledgements shortly after an answer.
