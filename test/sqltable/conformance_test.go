@@ -54,11 +54,9 @@ func TestConformanceSQLite_Long(t *testing.T) {
 		// flushes, the suite's time limits would measure the disk. TestSQLite has them.
 		// The driver is the one with SQLite in C: the race detector makes the one in Go twenty
 		// times slower, so that on a busy machine it cannot renew 200 locks in time.
-		d := startSQLite(t)
+		d := startSQLite(t, "sqlite3", "_busy_timeout=20000")
 		d.url = d.with("synchronous=OFF&driver=cgo")
-		// Two copies of SQLite in one process would drop each other's file locks.
-		d.driver, d.source = "sqlite3", strings.Replace(d.source, "_pragma=busy_timeout(20000)", "_busy_timeout=20000", 1)
-		return d.connect(t)
+		return d
 	})
 }
 

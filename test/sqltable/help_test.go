@@ -112,9 +112,11 @@ func startMySQL(t *testing.T, o testserver.MariaDBOptions) *database {
 	return (&database{dialect: sqltable.MySQL, url: "mysql+table://root@" + s.Addrs()[0] + "/test", driver: "mysql", source: s.DSN(), server: s}).connect(t)
 }
 
-func startSQLite(t *testing.T) *database {
+// startSQLite must get the driver that the Lockers use: two copies of SQLite in one process would
+// drop each other's file locks.
+func startSQLite(t *testing.T, driver, params string) *database {
 	path := filepath.Join(t.TempDir(), "locks.db")
-	d := (&database{dialect: sqltable.SQLite, url: "sqlitedb://" + path, driver: "sqlite", source: path + "?_pragma=busy_timeout(20000)"}).connect(t)
+	d := (&database{dialect: sqltable.SQLite, url: "sqlitedb://" + path, driver: driver, source: path + "?" + params}).connect(t)
 	d.exec(t, "PRAGMA journal_mode = WAL")
 	return d
 }

@@ -22,7 +22,12 @@ func TestMariaDB(t *testing.T) {
 	t.Parallel()
 	testDatabase(t, startMySQL(t, testserver.MariaDBOptions{}))
 }
-func TestSQLite(t *testing.T) { t.Parallel(); testDatabase(t, startSQLite(t)) }
+
+func TestSQLite(t *testing.T) {
+	t.Parallel()
+	testDatabase(t, startSQLite(t, "sqlite", "_pragma=busy_timeout(20000)"))
+}
+
 func TestMySQL_Extra(t *testing.T) {
 	testDatabase(t, startMySQL(t, testserver.MariaDBOptions{MySQL: true}))
 }
