@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20261226135152-6e2e740496fd
+	github.com/interlock-go/lock v0.0.0-20261226152506-00ada125db99
 )
 
 require (
