@@ -20,9 +20,10 @@ type update struct {
 	apply  func(*update) // changes edit; called again after each conflict
 	group  *group        // may be nil
 
-	edit *edit // nil if the record must be read
-	done bool
-	err  error
+	edit   *edit // nil if the record must be read
+	writes int   // sent so far
+	done   bool
+	err    error
 }
 
 // commit reads, edits and writes the records until each update has succeeded or failed.
@@ -110,6 +111,8 @@ func (s *Store) write(ctx context.Context, updates []*update) {
 	for i, u := range updates {
 		changes[i] = u.edit.change(u.key)
 		changes[i].Renewal = areRenewals(u.claims)
+		changes[i].Attempt = u.writes
+		u.writes++
 	}
 	sent := driver.Now()
 	receipts, err := s.backend.Write(ctx, changes)

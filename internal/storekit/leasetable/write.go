@@ -20,8 +20,12 @@ const (
 	maxBatchedRecord = 16 << 10
 )
 
-// checkInterval is the least time between two checks of why an update has missed its row.
-const checkInterval = 100 * time.Millisecond
+// The check of why an update has missed its row costs a round trip, which a distant holder needs
+// for its renewal. So it is made only after several attempts, and not often.
+const (
+	checkAttempt  = 2
+	checkInterval = 100 * time.Millisecond
+)
 
 // durableCommit is a condition that is always true. It makes Postgres flush this one
 // transaction, even with synchronous_commit=off.
@@ -118,7 +122,7 @@ func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
 			return err
 		}
 	}
-	n, err := t.update(ctx, "version = ?, keep_until = ?, record = ? WHERE name = ? AND version = ?", u.args())
+	n, err := t.update(ctx, []rowUpdate{u}, "version = ?, keep_until = ?, record = ? WHERE name = ? AND version = ?", u.args())
 	if errors.Is(err, errRowLock) {
 		t.locked.note(ctx, u, maxLockWait)
 		return nil
@@ -130,7 +134,7 @@ func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
 }
 
 // update runs an UPDATE that has the given text after SET, unless the server is read-only.
-func (t *table) update(ctx context.Context, clauses string, args []any) (int64, error) {
+func (t *table) update(ctx context.Context, updates []rowUpdate, clauses string, args []any) (int64, error) {
 	statement := "UPDATE " + t.byName() + " SET " + clauses
 	if !t.logsStatements { // a replica would find the condition false, and skip the update
 		statement += " AND NOT " + t.readOnlyIf
@@ -141,24 +145,29 @@ func (t *table) update(ctx context.Context, clauses string, args []any) (int64, 
 	case MySQL:
 		statement = mariaDBLockTimeout + statement
 	}
+	repeated := areRepeated(updates)
 	return withConn(ctx, t, func(conn Conn) (int64, error) {
 		n, err := t.execOn(ctx, conn, statement, args...)
 		if err != nil {
 			return 0, err
 		}
-		return n, t.checkUpdate(ctx, conn, n > 0)
+		return n, t.checkUpdate(ctx, conn, n > 0, repeated)
 	})
 }
 
+func areRepeated(updates []rowUpdate) bool {
+	return slices.ContainsFunc(updates, func(u rowUpdate) bool { return u.Attempt >= checkAttempt })
+}
+
 // checkUpdate finds out whether an update has met a read-only server. Most that change no row
-// have only lost a race.
-func (t *table) checkUpdate(ctx context.Context, conn Conn, changed bool) error {
+// have only lost a race. The next read checks its server too, but may get another connection.
+func (t *table) checkUpdate(ctx context.Context, conn Conn, changed, repeated bool) error {
 	switch {
 	case changed && t.logsStatements:
 		if t.checkWritable(ctx, conn) != nil {
 			return unavailableAfterWrites(errors.New("the server may no longer be the primary"))
 		}
-	case !changed && t.readOnlyIf != never && t.checks.allow(checkInterval):
+	case !changed && repeated && t.readOnlyIf != never && t.checks.allow(checkInterval):
 		return t.checkWritable(ctx, conn)
 	}
 	return nil
@@ -182,6 +191,7 @@ func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
 		key     string
 		updated bool
 	}
+	repeated := areRepeated(updates)
 	rows, err := withConn(ctx, t, func(conn Conn) ([]outcome, error) {
 		rows, err := queryOn(ctx, t, conn, func(row Scanner) (o outcome, err error) {
 			err = row.Scan(&o.key, &o.updated)
@@ -190,7 +200,7 @@ func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
 		if err != nil {
 			return nil, err
 		}
-		return rows, t.checkUpdate(ctx, conn, slices.ContainsFunc(rows, func(o outcome) bool { return o.updated }))
+		return rows, t.checkUpdate(ctx, conn, slices.ContainsFunc(rows, func(o outcome) bool { return o.updated }), repeated)
 	})
 	if err != nil {
 		return err
@@ -238,7 +248,7 @@ func (t *table) renewTogether(ctx context.Context, updates []rowUpdate) error {
 		versions = append(versions, u.Key, u.old)
 	}
 	byName := "CASE name" + strings.Repeat(" WHEN ? THEN ?", len(updates)) + " END"
-	n, err := t.update(ctx, fmt.Sprintf("version = ?, keep_until = %s, record = %[1]s WHERE (name = ? AND version = ?%s)",
+	n, err := t.update(ctx, updates, fmt.Sprintf("version = ?, keep_until = %s, record = %[1]s WHERE (name = ? AND version = ?%s)",
 		byName, strings.Repeat(" OR name = ? AND version = ?", len(updates)-1)), slices.Concat([]any{next}, keepUntil, records, versions))
 	if err != nil || n == 0 {
 		return err
