@@ -55,6 +55,10 @@ const loginTime = 2 * time.Second
 // yet refuses a new token, because that names the raft index before the login.
 const maxDenials = 2
 
+// maxApplyPause bounds the pause before the last of those attempts, in which the members can
+// apply the login.
+const maxApplyPause = 500 * time.Millisecond
+
 // sendKeepAlive renews a lease at the servers.
 func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error) {
 	var last atomic.Pointer[keepAliveStream]
@@ -69,7 +73,13 @@ func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error
 			last.Store(s)
 			b, err := s.roundTrip(ctx, int64(l.id))
 			if needsLogin(err) && denials < maxDenials {
-				denials++
+				if denials++; denials == maxDenials {
+					select {
+					case <-time.After(min(l.ttl/20, maxApplyPause)):
+					case <-ctx.Done():
+						return nil, err
+					}
+				}
 				continue
 			}
 			if err == nil || fresh || ctx.Err() != nil {
