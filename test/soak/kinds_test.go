@@ -123,12 +123,12 @@ func readersAndWriter(t *testing.T, o torture.Options) string {
 		must(t, h.Release(t.Context()))
 	}
 	// So does the first wait, on a store that has connections for those who wait.
-	h, err := lockers[0].Acquire(t.Context(), "readers")
+	first, err := lockers[0].Acquire(t.Context(), "readers")
 	must(t, err)
-	time.AfterFunc(300*time.Millisecond, func() { _ = h.Release(context.WithoutCancel(t.Context())) })
-	h, err = lockers[5].Acquire(t.Context(), "readers")
+	time.AfterFunc(300*time.Millisecond, func() { _ = first.Release(context.WithoutCancel(t.Context())) })
+	second, err := lockers[5].Acquire(t.Context(), "readers")
 	must(t, err)
-	must(t, h.Release(t.Context()))
+	must(t, second.Release(t.Context()))
 	// Holds are so long that no stall of the writer's request lets a reader pass it too
 	// often.
 	const hold = 500 * time.Millisecond
