@@ -130,7 +130,7 @@ func (w *sweeper) run() {
 		w.mu.Lock()
 		w.put(pending)
 		w.mu.Unlock()
-		if closed {
+		if closed || sweepDeadline.life.Err() != nil {
 			return // what is left ends by its time to live
 		}
 		if !late {
