@@ -163,7 +163,8 @@ func (w *World) refused(a *call, err error) {
 		if a.c.isOpen() {
 			w.fail(RuleTrue, a.name, "%s: %v", a.label, err)
 		}
-	case strings.Contains(err.Error(), "split vote") && w.mayBeSplit(a):
+	case strings.Contains(err.Error(), "split vote") && (now.Sub(a.began) < reachBound || w.mayStaySplit(a)):
+	case w.redlock && !a.wait && left && w.mayStaySplit(a): // it left while Redlock tried to resolve the split
 	case errors.Is(err, lock.ErrUnavailable):
 		// A caller who left soon has given the servers no time to answer: his request waits
 		// until the one before it has given up on a server that is away.
@@ -180,12 +181,12 @@ func (w *World) refused(a *call, err error) {
 	}
 }
 
-// mayBeSplit reports whether a's lock may have been divided among others for all of its call:
-// a fault has kept their entries at the servers, or a did not wait for long.
-func (w *World) mayBeSplit(a *call) bool {
+// mayStaySplit reports whether a's lock may have been divided among others for all of its call,
+// because a fault has kept their entries at the servers.
+func (w *World) mayStaySplit(a *call) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return time.Since(a.began) < reachBound || slices.ContainsFunc(w.calls, func(o *call) bool {
+	return slices.ContainsFunc(w.calls, func(o *call) bool {
 		return o.name == a.name && w.troubled(o).Add(o.ttl+staleBound).After(a.began)
 	})
 }
