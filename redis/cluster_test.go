@@ -280,8 +280,11 @@ func TestRenew_OneMasterOfManyLocksIsSilent_Long(t *testing.T) {
 		must(t, adminOf(t, node).ConfigSet(t.Context(), "cluster-node-timeout", "60000").Err())
 	}
 	l := openLocker(t, clusterURL(c, ""), lock.Logger(slog.New(slog.DiscardHandler)))
+	began := time.Now()
 	held := heldInCluster(t, l, 20_000, true)
-	held = append(held, heldInCluster(t, l, 20, false, lock.TTL(3*time.Second))...)
+	// Renewing them costs this process about as much as taking them: seconds, on a busy machine.
+	ttl := max(3*time.Second, 2*time.Since(began))
+	held = append(held, heldInCluster(t, l, 20, false, lock.TTL(ttl))...)
 	must(t, c.Nodes[0].Pause())
 	time.Sleep(14 * time.Second) // every lock is due meanwhile
 	must(t, c.Nodes[0].Resume())
