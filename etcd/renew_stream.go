@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/backoff"
 )
 
 // keepAliveSender sends keep-alives over one stream for as long as that answers: if etcd has users,
@@ -73,12 +74,8 @@ func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error
 			last.Store(s)
 			b, err := s.roundTrip(ctx, int64(l.id))
 			if needsLogin(err) && denials < maxDenials {
-				if denials++; denials == maxDenials {
-					select {
-					case <-time.After(min(l.ttl/20, maxApplyPause)):
-					case <-ctx.Done():
-						return nil, err
-					}
+				if denials++; denials == maxDenials && !backoff.Sleep(ctx, min(l.ttl/20, maxApplyPause)) {
+					return nil, err
 				}
 				continue
 			}

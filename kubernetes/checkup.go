@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/lease"
@@ -42,7 +43,7 @@ func (l *leases) checkServer(ctx context.Context) error {
 		} else {
 			l.disconnect()
 		}
-		if !sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return errclass.Classify(l.explain(err, "get"), l.isSetupMistake)
 		}
 	}

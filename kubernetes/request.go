@@ -59,7 +59,7 @@ func (c *conn) send(ctx context.Context, r *rest.Request, into runtime.Object) (
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < pause+minSilence {
 			return date, err
 		}
-		if !sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return date, err
 		}
 	}
@@ -68,16 +68,6 @@ func (c *conn) send(ctx context.Context, r *rest.Request, into runtime.Object) (
 func retryAfter(header http.Header) time.Duration {
 	seconds, _ := strconv.ParseUint(header.Get("Retry-After"), 10, 6) // at most 63
 	return time.Duration(max(seconds, 1))*time.Second + backoff.Jitter(200*time.Millisecond)
-}
-
-// sleep reports whether d has passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 type headerKey struct{}

@@ -123,9 +123,7 @@ func (n *notifier) run(ctx context.Context, l lock.Locker, name string) {
 		if time.Since(began) >= longestPause {
 			pause.Reset()
 		}
-		select {
-		case <-time.After(pause.Next()):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause.Next()) {
 			return
 		}
 	}

@@ -72,9 +72,7 @@ func retry(ctx context.Context, attempt func(context.Context) error) error {
 		if !errors.Is(err, lock.ErrUnavailable) {
 			return err
 		}
-		select {
-		case <-time.After(pause.Next()):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause.Next()) {
 			if !errors.Is(err, ctx.Err()) {
 				err = fmt.Errorf("%w: %w", ctx.Err(), err)
 			}

@@ -3,6 +3,7 @@
 package backoff
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -31,6 +32,16 @@ func (b *Exponential) Started() bool { return b.limit > 0 }
 
 // Reset makes the next limit Min again.
 func (b *Exponential) Reset() { b.limit = 0 }
+
+// Sleep waits for d, and returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
 
 // Source returns a random time from 0 to below d, which is positive. The simulator replaces
 // it, so that the same seed gives the same delays.

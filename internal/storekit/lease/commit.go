@@ -20,10 +20,9 @@ type update struct {
 	apply  func(*update) // changes edit; called again after each conflict
 	group  *group        // may be nil
 
-	edit   *edit // nil if the record must be read
-	writes int   // sent so far
-	done   bool
-	err    error
+	edit *edit // nil if the record must be read
+	done bool
+	err  error
 }
 
 // commit reads, edits and writes the records until each update has succeeded or failed.
@@ -34,12 +33,12 @@ func (s *Store) commit(ctx context.Context, updates []*update) {
 	pause := backoff.Exponential{Min: time.Millisecond, Max: 64 * time.Millisecond}
 	for attempt := 0; ; attempt++ {
 		s.read(ctx, updates)
-		s.write(ctx, updates)
+		s.write(ctx, updates, attempt)
 		if updates = filter(updates, func(u *update) bool { return !u.done }); len(updates) == 0 {
 			return
 		}
 		if attempt > 0 { // the first usually ends with a create, or an outdated cached view
-			sleep(ctx, pause.Next())
+			backoff.Sleep(ctx, pause.Next())
 		}
 		if ctx.Err() != nil {
 			failAll(updates, fmt.Errorf("%w: %w until the timeout", driver.ErrUnavailable, ErrConflict))
@@ -103,7 +102,7 @@ func (s *Store) read(ctx context.Context, updates []*update) {
 }
 
 // write stores the edits. An update that is not done afterwards starts over.
-func (s *Store) write(ctx context.Context, updates []*update) {
+func (s *Store) write(ctx context.Context, updates []*update, attempt int) {
 	if updates = filter(updates, func(u *update) bool { return !u.done && u.edit != nil }); len(updates) == 0 {
 		return
 	}
@@ -111,8 +110,7 @@ func (s *Store) write(ctx context.Context, updates []*update) {
 	for i, u := range updates {
 		changes[i] = u.edit.change(u.key)
 		changes[i].Renewal = areRenewals(u.claims)
-		changes[i].Attempt = u.writes
-		u.writes++
+		changes[i].Attempt = attempt
 	}
 	sent := driver.Now()
 	receipts, err := s.backend.Write(ctx, changes)
@@ -192,11 +190,4 @@ func failAll(updates []*update, err error) {
 
 func filter(updates []*update, keep func(*update) bool) []*update {
 	return slices.DeleteFunc(slices.Clone(updates), func(u *update) bool { return !keep(u) })
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

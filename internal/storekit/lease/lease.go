@@ -61,7 +61,7 @@ type Change struct {
 	Holders   []Entry
 	KeepUntil time.Time // a Sweeper may remove the record after this time, which rarely changes
 	Renewal   bool      // it only renews locks, so Write may report a conflict although it was applied
-	Attempt   int       // how many writes of this operation came before
+	Attempt   int       // how often the operation has started over
 }
 
 // Receipt is the outcome of a [Change].

@@ -80,7 +80,7 @@ func (s *Store) watch(ctx context.Context, wake context.CancelFunc, key, id, ver
 			return
 		}
 	}
-	sleep(ctx, maxPoll) // without a watch, poll
+	backoff.Sleep(ctx, maxPoll) // without a watch, poll
 }
 
 // localWaiters lets a release wake the waiters of the same Store before their next poll.
