@@ -28,6 +28,7 @@
 package once
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,10 +120,11 @@ func (j job) do(ctx context.Context, opts []lock.Option) error {
 			last, err = Last(ctx, j.locker, j.name)
 			return err
 		})
-		if skipped = err == nil && j.isDone(last); skipped || err != nil {
-			return err
+		if skipped = err == nil && j.isDone(last); skipped {
+			return nil
 		}
-		if err := h.Err(); err != nil { // another host may have run the period since the read
+		// After a loss another host may have run the period, and a read that it ended is no outage.
+		if err := cmp.Or(h.Err(), err); err != nil {
 			return err
 		}
 		token, _ := h.Token()

@@ -131,6 +131,18 @@ func TestDo_WaitsOutAnOutage(t *testing.T) {
 	})
 }
 
+func TestDo_LossDuringTheReadIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locktest.New(t)
+		l.Delay(time.Second) // the first read, the acquisition, then the read under the lock
+		time.AfterFunc(2500*time.Millisecond, func() { l.Lose("job") })
+		err := once.Do(t.Context(), l, "job", monday, mustNotRun(t))
+		if !errors.Is(err, lock.ErrLost) || errors.Is(err, lock.ErrUnavailable) {
+			t.Errorf("the error is %v, want only %v", err, lock.ErrLost)
+		}
+	})
+}
+
 // withoutRecords returns a Locker whose store is no driver.Recorder.
 func withoutRecords(t *testing.T) lock.Locker {
 	t.Helper()
