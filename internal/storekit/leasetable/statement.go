@@ -103,8 +103,8 @@ func queryWithRetry[T any](ctx context.Context, t *table, scan func(Scanner) (T,
 	return rows, err
 }
 
-func (t *table) execWithRetry(ctx context.Context, statement string) error {
-	return retryConflicts(ctx, func() error { return t.exec(ctx, statement) })
+func (t *table) execWithRetry(ctx context.Context, statement string, args ...any) error {
+	return retryConflicts(ctx, func() error { return t.exec(ctx, statement, args...) })
 }
 
 // retryConflicts waits up to 5 s while another process writes to SQLite.

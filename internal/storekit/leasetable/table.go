@@ -121,7 +121,7 @@ func (t *table) List(ctx context.Context, prefix string) iter.Seq2[lease.Snapsho
 // Sweep deletes by primary key: a DELETE over a range would lock live rows on MySQL.
 func (t *table) Sweep(ctx context.Context) (more bool, err error) {
 	unused := "keep_until < (SELECT " + t.dialect.now + " / 1000000)"
-	keys, err := query(ctx, t, scanOne[string],
+	keys, err := queryWithRetry(ctx, t, scanOne[string],
 		fmt.Sprintf("SELECT name FROM %s WHERE %s AND NOT %s ORDER BY keep_until LIMIT %d", t.quoted, unused, t.readOnlyIf, pageSize))
 	if err == nil {
 		more = len(keys) == pageSize
@@ -134,7 +134,7 @@ func (t *table) Sweep(ctx context.Context) (more bool, err error) {
 	if t.dialect == MySQL {
 		statement = mariaDBLockTimeout + "DELETE " + t.quoted + " FROM " + t.byName()
 	}
-	return more, t.exec(ctx, statement+" WHERE name IN ("+list("?", len(keys))+") AND "+unused, arguments(keys)...)
+	return more, t.execWithRetry(ctx, statement+" WHERE name IN ("+list("?", len(keys))+") AND "+unused, arguments(keys)...)
 }
 
 func (t *table) Close() error {
