@@ -116,11 +116,12 @@ func (g *guard) drain() {
 
 // terminate sends SIGTERM to all processes of the job, and has act send SIGKILL later.
 func (g *guard) terminate() {
-	now, _ := elapsed() // without a clock, act kills at once
-	g.cleanup, g.cleanupAt = waitTerminating, now+g.grace
+	g.cleanup = waitTerminating
 	g.announce(waitTerminating)
 	g.forward(syscall.SIGTERM)
 	g.stopOtherGroups(false)
+	now, _ := elapsed() // without a clock, act kills at once
+	g.cleanupAt = now + g.grace
 }
 
 // waitsFor returns the wait that the user should know of, or "".
