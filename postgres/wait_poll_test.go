@@ -67,16 +67,22 @@ func sell(t *testing.T, url, lockParameters string, replicas int, d time.Duratio
 
 // PgBouncer's default pool has 20 connections.
 func TestWait_LeavesAPoolerToTheHolders_Long(t *testing.T) {
-	url := testserver.NeedPgBouncer(t, own(t), "session").URL()
+	var sales, others []int
 	var withDefaults, without int
-	for range 2 { // in turns, since the machine's load changes
-		sales, total := sell(t, url, "", 4, 5*time.Second)
-		others, otherTotal := sell(t, url, "&lock_max_waiters=0", 4, 5*time.Second)
-		t.Logf("sales in 5 s: %v = %d by default, %v = %d with lock_max_waiters=0", sales, total, others, otherTotal)
-		if slices.Min(sales) < total/8 {
-			t.Error("a replica has less than half its share")
-		}
-		withDefaults, without = withDefaults+total, without+otherTotal
+	url, otherURL := testserver.NeedPgBouncer(t, own(t), "session").URL(), testserver.NeedPgBouncer(t, own(t), "session").URL()
+	var both sync.WaitGroup // side by side, since the machine's load changes
+	both.Go(func() {
+		t.Run("defaults", func(t *testing.T) { sales, withDefaults = sell(t, url, "", 4, 20*time.Second) })
+	})
+	both.Go(func() {
+		t.Run("no waiters", func(t *testing.T) { others, without = sell(t, otherURL, "&lock_max_waiters=0", 4, 20*time.Second) })
+	})
+	if both.Wait(); len(sales) == 0 || len(others) == 0 {
+		return // one has failed, or -run left it out
+	}
+	t.Logf("sales in 20 s: %v = %d by default, %v = %d with lock_max_waiters=0", sales, withDefaults, others, without)
+	if slices.Min(sales) < withDefaults/8 {
+		t.Error("a replica has less than half its share")
 	}
 	if withDefaults < without*9/10 {
 		t.Errorf("%d sales by default, want 90 %% of %d", withDefaults, without)
