@@ -54,12 +54,19 @@ func (c *client) follow(name string) *follower {
 	c.t.cleanup(func() error { cancel(); return nil })
 	f := &follower{t: c.t, leaders: make(chan *lock.Entry)}
 	f.ended = c.t.start(func() error {
+		var last *lock.Entry
+		reported, mayRepeat := false, false // after an outage, Watch reports the leader even if unchanged
 		for e, err := range leader.Watch(ctx, c.Locker, name) {
 			if errors.Is(err, lock.ErrUnavailable) {
+				mayRepeat = reported
 				continue
 			}
 			if err != nil {
 				return err
+			}
+			repeated := mayRepeat && isSameHolder(e, last)
+			if last, reported, mayRepeat = e, true, false; repeated {
+				continue
 			}
 			select {
 			case f.leaders <- e:
@@ -69,6 +76,10 @@ func (c *client) follow(name string) *follower {
 		return ctx.Err()
 	})
 	return f
+}
+
+func isSameHolder(a, b *lock.Entry) bool {
+	return a == b || a != nil && b != nil && a.ID == b.ID
 }
 
 func (f *follower) next(bound time.Duration, what string) *lock.Entry {

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -32,8 +33,11 @@ func (c *client) detach(h handle, d time.Duration) detached {
 	defer cancel()
 	c.t.note("Detach")
 	token, _ := h.Token()
-	began := time.Now()
+	began, deadline := time.Now(), h.Deadline()
 	ticket, err := h.Detach(ctx, d)
+	if errors.Is(err, lock.ErrLost) && time.Now().After(deadline) { // it may have expired on the way
+		err = timingError{err}
+	}
 	if err != nil {
 		c.t.fail("Detach for %v: %w", d, markTimeout(err))
 	}
