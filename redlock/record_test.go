@@ -100,7 +100,7 @@ func TestReadRecord_QuarantinedServerHasNoVote(t *testing.T) {
 
 func TestRemoveRecord_ServerWasAway(t *testing.T) {
 	t.Parallel()
-	ss := start(t, 3, testserver.RedisOptions{Args: []string{"--appendonly", "yes"}})
+	ss := start(t, 3, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "no"}}) // everysec may reply before it writes
 	ctx, addrs := t.Context(), ss.addrs()
 	s := reopen(t, addrs, "quarantine=off")
 	must(t, s.RaiseRecord(ctx, "n", 9))
