@@ -109,7 +109,7 @@ func (s *flawed) Do(ctx context.Context, claims []*driver.Claim) {
 		asked := *c
 		take, now := c.Op == driver.Take, rand.IntN(20) == 0
 		switch {
-		case s.flaw == "panics" && c.Op == driver.Free && now:
+		case s.flaw == "panics" && c.Op == driver.Free:
 			panic(strings.Repeat("a stack\n", 50_000))
 		case s.flaw == "grants-a-held-lock" && take && c.Others == 0 && now:
 			c.Name += c.ID
@@ -175,7 +175,9 @@ func TestConvicts_Long(t *testing.T) {
 				t.Fatalf("not convicted: no violation says %q", says)
 			}
 			for _, v := range r.Violations {
-				if !strings.Contains(v.What, says) && !strings.Contains(v.What, "holders") {
+				// Of two holders, the later may be done before the earlier learns of its grant.
+				overtaken := flaw != "keeps-what-was-released" && strings.Contains(v.What, "was issued after")
+				if !strings.Contains(v.What, says) && !strings.Contains(v.What, "holders") && !overtaken {
 					t.Errorf("convicted of something else: %s", v.What)
 				}
 			}
