@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -212,9 +213,14 @@ func TestDetach_OneServer(t *testing.T) {
 	})
 
 	t.Run("FreedMeanwhile", func(t *testing.T) {
-		st, once := before(t, puts)
+		var free atomic.Pointer[func()]
+		st := storeOn(t, clientOf(t, e.Addrs(), onTxn(func(txn *pb.TxnRequest) {
+			if do := free.Load(); do != nil && puts(txn) {
+				(*do)() // a hedged copy of the request waits too
+			}
+		})))
 		c, freed := take(t, st, "freed"), make(chan error, 1)
-		once(func() { freed <- c.Free(ctx) })
+		free.Store(new(sync.OnceFunc(func() { freed <- c.Free(ctx) })))
 		if a := tryDetach(ctx, st, c, time.Hour); a.State != driver.Gone || <-freed != nil {
 			t.Errorf("Detach: %+v, want Gone", a)
 		}

@@ -125,7 +125,8 @@ func TestNoSpaceAfterTheDeed(t *testing.T) {
 	var full atomic.Bool
 	c := clientOf(t, e.Addrs(), grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := next(ctx, method, req, reply, cc, opts...)
-		if _, ok := req.(*pb.TxnRequest); ok && err == nil && full.CompareAndSwap(true, false) {
+		// A hedged copy of the request for the lock that keeps the lease may still be answered.
+		if txn, ok := req.(*pb.TxnRequest); ok && err == nil && !strings.Contains(txn.String(), "keeps") && full.CompareAndSwap(true, false) {
 			return rpctypes.ErrGRPCNoSpace
 		}
 		return err

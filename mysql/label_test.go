@@ -27,12 +27,15 @@ func leaderLabels(t *testing.T, server *testserver.MariaDB) {
 	for _, owner := range []string{strings.Repeat("\xff", lock.MaxOwnerLen), "web-1:8080", "web-1:8080", "ü\x00'\n", ""} {
 		ctx, resign := context.WithTimeout(t.Context(), time.Minute)
 		var e lock.Entry
-		must(t, leader.Run(ctx, candidate, "election", func(context.Context, leader.Term) error {
+		var h *lock.Handle
+		must(t, leader.Run(ctx, candidate, "election", func(ctx context.Context, _ leader.Term) error {
 			e = holder("election")
+			h, _ = lock.FromContext(ctx)
 			resign()
 			return nil
 		}, leader.LockOptions(lock.Owner(owner)), leader.MayOverlap()))
 		resign()
+		must(t, h.Release(t.Context())) // Run does not wait for a slow release
 		if e.Owner != owner || e.ID == before.ID || time.Since(e.Since).Abs() > time.Minute {
 			t.Errorf("%+v follows %+v, want the owner %q", e, before, owner)
 		}

@@ -53,13 +53,10 @@ func TestLabel_Elections(t *testing.T) {
 	_, err := admin.Exec(t.Context(), "CREATE ROLE follower LOGIN")
 	must(t, err)
 	follower := lockerOn(t, strings.Replace(server.URL(), "//postgres@", "//follower@", 1), Options{})
-	wantLabelLocks := func(t *testing.T, want int) {
+	labelLocks := func(t *testing.T) (n int) {
 		t.Helper()
-		var n int
 		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel).Scan(&n))
-		if n != want {
-			t.Fatalf("the server has %d locks of labels, want %d", n, want)
-		}
+		return n
 	}
 
 	for name, url := range map[string]string{"direct": server.URL(), "PgBouncer": testserver.NeedPgBouncer(t, server, "session").URL()} {
@@ -67,7 +64,9 @@ func TestLabel_Elections(t *testing.T) {
 			a, b := lockerOn(t, url, Options{}), lockerOn(t, url, Options{})
 			ordinary, err := a.Acquire(t.Context(), "ordinary", lock.Owner("a")) // it keeps the session
 			must(t, err)
-			wantLabelLocks(t, 0)
+			if n := labelLocks(t); n != 0 {
+				t.Fatalf("an ordinary lock has %d locks of a label", n)
+			}
 
 			elected, resignOther := campaign(t, a, "other", "")
 			receive(t, elected)
@@ -96,7 +95,7 @@ func TestLabel_Elections(t *testing.T) {
 			wantLeader(t, follower, "e", "b")
 			resignB()
 			resignOther()
-			wantLabelLocks(t, 0)
+			within(t, time.Minute, "the labels to be freed", func() bool { return labelLocks(t) == 0 }) // Run does not wait for a slow release
 			must(t, ordinary.Release(t.Context()))
 		})
 	}

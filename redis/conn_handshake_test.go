@@ -14,10 +14,11 @@ import (
 // what is there and what to write.
 func TestMisdirected(t *testing.T) {
 	t.Parallel()
-	s := testserver.NeedRedisSentinels(t, 1, 1)
+	s := testserver.NeedRedisSentinels(t, 0, 1)
 	sentinel := s.Addrs()[0]
 	tls := testserver.NeedRedis(t, testserver.RedisOptions{TLS: true})
 	plain := startServer(t)
+	replica := testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: plain.Redis}) // which no Sentinel can promote
 	closed := testserver.NeedRedisSentinels(t, 0, 1)
 	must(t, adminOf(t, closed.Sentinels[0]).Do(t.Context(), "acl", "setuser", "default", "resetpass", ">pw").Err())
 	for _, c := range []struct {
@@ -28,7 +29,7 @@ func TestMisdirected(t *testing.T) {
 		{"a Sentinel for a Cluster", "redis://" + sentinel + "?cluster=true", []string{"is a Sentinel", "?sentinel=NAME"}},
 		{"a server for a Sentinel", "redis://" + plain.Addr() + "?sentinel=main", []string{"not a Sentinel", "26379"}},
 		{"a server for a Cluster", "redis://" + plain.Addr() + "?cluster=true", []string{"not a Cluster"}},
-		{"a replica", s.Replicas[0].URL(), []string{"is a replica", "master"}},
+		{"a replica", replica.URL(), []string{"is a replica", "master"}},
 		{"a Sentinel with a password", "redis://" + closed.Addrs()[0] + "?sentinel=main", []string{"sentinel_password"}},
 		{"a Sentinel with another password", "redis://" + closed.Addrs()[0] + "?sentinel=main&sentinel_password=S3CR3T", []string{"sentinel_password"}},
 		{"TLS to a server without", "rediss://" + plain.Addr(), []string{"TLS", "redis://"}},

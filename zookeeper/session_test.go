@@ -15,7 +15,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
@@ -55,29 +54,28 @@ func TestCutEndsTrustFirst(t *testing.T) {
 	type grant struct {
 		h   *lock.Handle
 		err error
-		at  driver.Instant
+		old error // the first holder's Err at that moment
 	}
 	got := make(chan grant, 1)
 	go func() {
-		h, err := other.Acquire(t.Context(), "n", lock.TTL(ttl))
-		got <- grant{h, err, driver.Now()}
+		next, err := other.Acquire(t.Context(), "n", lock.TTL(ttl))
+		got <- grant{next, err, h.Err()}
 	}()
 	p.SetMode(faultproxy.Blackhole)
-	cut := driver.Now()
+	cut := time.Now()
 	select {
 	case <-h.Context().Done():
 	case <-time.After(2 * long):
 		t.Fatalf("no loss within %v", 2*long)
 	}
-	lost := driver.Now()
-	if took := lost.Sub(cut); took > long {
-		t.Errorf("the loss was announced %v after the cut, the TTL is %v", took, long)
+	if trusted := h.Deadline().Sub(cut); trusted > long {
+		t.Errorf("the lock was trusted for %v after the cut, the TTL is %v", trusted, long)
 	}
 	select {
 	case g := <-got:
 		must(t, g.err)
-		if g.at.Sub(lost) < 0 {
-			t.Errorf("the other had the lock %v before the loss was announced", -g.at.Sub(lost))
+		if g.old == nil {
+			t.Error("the other had the lock while its holder trusted it")
 		}
 		must(t, g.h.Release(t.Context()))
 	case <-time.After(2 * long):

@@ -21,15 +21,7 @@ func TestWaiterThatWonKeepsTheLock(t *testing.T) {
 	first, second, third := lockerOn(t, z.Addrs(), options(z)), lockerOn(t, z.Addrs(), options(z)), lockerOn(t, z.Addrs(), options(z))
 	held, err := first.Acquire(t.Context(), "n")
 	must(t, err)
-	won, got := make(chan error, 1), make(chan error, 1)
-	go func() {
-		h, err := second.Acquire(t.Context(), "n")
-		won <- err
-		if err == nil {
-			<-time.After(2 * maxTurnTimeout) // a hold is made of time that passes
-			won <- errors.Join(h.Confirm(t.Context()), h.Release(t.Context()))
-		}
-	}()
+	won, got := expect.InBackground(t, second, "n"), make(chan error, 1)
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	time.Sleep(2 * markDelay) // and says so
 	go func() {
@@ -38,14 +30,15 @@ func TestWaiterThatWonKeepsTheLock(t *testing.T) {
 	}()
 	within(t, waitLimit, "two wait", func() bool { return watches(t, z) == 2 })
 	must(t, held.Release(t.Context()))
-	must(t, <-won)
+	h := expect.Next(t, "the hand-off", won)
 	select {
-	case <-got:
-		t.Error("two holders")
-	case err := <-won:
-		must(t, err)
-		must(t, <-got)
+	case err := <-got:
+		t.Fatalf("two holders: %v", err)
+	case <-time.After(2 * maxTurnTimeout): // a hold is made of time that passes
 	}
+	must(t, h.Confirm(t.Context()))
+	must(t, h.Release(t.Context()))
+	must(t, <-got)
 }
 
 // The write that marks a node as waiting may arrive late, but must not cost a holder its

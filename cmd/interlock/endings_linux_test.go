@@ -35,7 +35,8 @@ type jobEnding struct {
 	fate     fate
 	code     int
 	flag     string
-	terminal bool // it needs one
+	terminal bool   // it needs one
+	notice   string // that interlock may print even if nothing is left
 }
 
 func exits(code int) func(*endingRun) {
@@ -57,8 +58,7 @@ var jobEndings = []jobEnding{
 	{name: "COMMAND gets SIGKILL, as from the OOM killer", end: toCommand(syscall.SIGKILL), fate: terminated, code: 137},
 	{name: "COMMAND is a script, and its last command gets SIGKILL", end: exits(137), fate: terminated, code: 137},
 	{name: "COMMAND survives a forwarded SIGHUP, and later gets SIGKILL", fate: terminated, code: 137, end: func(r *endingRun) {
-		r.typed("trap 'echo >reloaded' HUP; echo >trapped\n")
-		r.await("trapped")
+		r.trap("'echo >reloaded' HUP")
 		r.signal(syscall.SIGHUP)
 		r.await("reloaded")
 		mustKill(r.t, r.command.outer, syscall.SIGKILL)
@@ -70,16 +70,15 @@ var jobEndings = []jobEnding{
 	{name: "`interlock` gets SIGHUP", end: toInterlock(syscall.SIGHUP), fate: drain, code: 129},
 	{name: "`interlock` gets SIGQUIT", end: toInterlock(syscall.SIGQUIT), fate: drain, code: 131},
 	{name: "`interlock` gets SIGTERM, and COMMAND then exits with 0", fate: drain, end: func(r *endingRun) {
-		r.typed("trap 'exit 0' TERM; echo >trapped\n")
-		r.await("trapped")
+		r.trap("'exit 0' TERM")
 		r.signal(syscall.SIGTERM)
 	}},
-	{name: "`interlock` gets SIGTERM while COMMAND is stopped", fate: drain, code: 143, end: func(r *endingRun) {
+	{name: "`interlock` gets SIGTERM while COMMAND is stopped", fate: drain, code: 143, notice: "command is stopped", end: func(r *endingRun) {
 		r.stop(r.command)
 		r.signal(syscall.SIGTERM)
 	}},
 	{name: "Ctrl-C while COMMAND reads the terminal", end: func(r *endingRun) { r.typed("\x03") }, fate: drain, code: 130, terminal: true},
-	{name: "`--max-hold` or `max_hold` is exceeded", end: func(*endingRun) {}, fate: timedOut, code: exitLost, flag: "--max-hold=5s"},
+	{name: "`--max-hold` or `max_hold` is exceeded", end: func(*endingRun) {}, fate: timedOut, code: exitLost, flag: "--max-hold=8s"},
 	{name: "The lock is lost", end: func(r *endingRun) { removeLock(r.t, r.dir) }, fate: lostLock, code: exitLost, flag: "--ttl=2s"},
 	{name: "`interlock` gets SIGKILL", end: toInterlock(syscall.SIGKILL), fate: killed, code: 137},
 	{name: "Its guard process gets SIGKILL", fate: killed, code: exitOS, end: func(r *endingRun) {
@@ -180,7 +179,7 @@ func testEnding(t *testing.T, e jobEnding, left jobLeftover, setting string) {
 		r.says("lost")
 	case e.fate == killed:
 	case left.start == "":
-		if text := r.read("stderr"); text != "" {
+		if text := r.read("stderr"); text != "" && (e.notice == "" || !strings.Contains(text, e.notice)) {
 			t.Errorf("standard error: %q", text)
 		}
 	case waits:
@@ -219,8 +218,7 @@ func TestRun_LongDrain_Long(t *testing.T) {
 func TestRun_CommandDoesNotEnd(t *testing.T) {
 	t.Parallel()
 	r := startEnding(t, jobLeftover{}, noTerminal, "--json")
-	r.typed("trap '' TERM; echo >trapped\n")
-	r.await("trapped")
+	r.trap("'' TERM")
 	r.signal(syscall.SIGTERM)
 	r.says(`"msg":"stopping"`, fmt.Sprintf(`"processes":["%d (sh)"]`, r.command.inner))
 	r.follow("to end the job now")
@@ -331,6 +329,7 @@ func startEnding(t *testing.T, left jobLeftover, setting, flag string) *endingRu
 	r.command = r.ids("command")
 	if left.start != "" {
 		r.left = r.ids("left")
+		r.awaitState(r.left, 'S')
 	}
 	if left.stopped {
 		r.stop(r.left)
@@ -368,9 +367,23 @@ func (r *endingRun) ids(file string) (p jobProcess) {
 func (r *endingRun) stop(p jobProcess) {
 	r.t.Helper()
 	mustKill(r.t, p.outer, syscall.SIGSTOP)
-	poll(r.t, "the process stops", func() bool {
+	r.awaitState(p, 'T')
+}
+
+// trap has COMMAND set a trap. It returns when the shell sleeps in read again: a signal that
+// comes just before that does not wake it.
+func (r *endingRun) trap(arguments string) {
+	r.t.Helper()
+	r.typed("trap " + arguments + "; echo >trapped\n")
+	r.await("trapped")
+	r.awaitState(r.command, 'S')
+}
+
+func (r *endingRun) awaitState(p jobProcess, state byte) {
+	r.t.Helper()
+	poll(r.t, fmt.Sprintf("process %d is in state %c", p.outer, state), func() bool {
 		stat, _ := readStat(strconv.Itoa(p.outer))
-		return stat.state == 'T'
+		return stat.state == state
 	})
 }
 
