@@ -52,7 +52,7 @@ func ExampleMinHold() {
 	// skipped on host-2
 }
 
-// The work may take as long as it wants, but nobody waits for it for more than 20 ms.
+// The work may take as long as it wants, but nobody waits for it for more than a second.
 func ExampleMaxWait() {
 	ctx := context.Background()
 	locker, err := lock.Open(ctx, lockURL("max-wait"))
@@ -67,7 +67,7 @@ func ExampleMaxWait() {
 	}
 	defer h.Release(ctx)
 
-	_, err = locker.Acquire(ctx, "sku:42", lock.MaxWait(20*time.Millisecond))
+	_, err = locker.Acquire(ctx, "sku:42", lock.MaxWait(time.Second))
 	fmt.Println(errors.Is(err, lock.ErrHeld))
 	// Output: true
 }

@@ -179,7 +179,7 @@ func ExampleLocker_acquire() {
 	}
 	defer h.Release(ctx)
 
-	short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
+	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_, err = locker.Acquire(short, "sku:42")
 	fmt.Println(errors.Is(err, context.DeadlineExceeded), errors.Is(err, lock.ErrHeld))

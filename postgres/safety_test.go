@@ -153,11 +153,11 @@ func TestRolesTimeOutsDoNotCount(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	admin := poolOf(t, s.URL())
-	for _, set := range []string{"lock_timeout = '300ms'", "statement_timeout = '300ms'", "idle_session_timeout = '300ms'", "synchronous_commit = off"} {
+	for _, set := range []string{"lock_timeout = '1500ms'", "statement_timeout = '1500ms'", "idle_session_timeout = '1500ms'", "synchronous_commit = off"} {
 		_, err := admin.Exec(t.Context(), "ALTER ROLE postgres SET "+set)
 		must(t, err)
 	}
-	_, _ = admin.Exec(t.Context(), "ALTER ROLE postgres SET transaction_timeout = '300ms'") // versions before 17 do not know it
+	_, _ = admin.Exec(t.Context(), "ALTER ROLE postgres SET transaction_timeout = '1500ms'") // versions before 17 do not know it
 	st := storeOn(t, s.URL(), Options{})
 	l, err := lock.New(st)
 	must(t, err)

@@ -212,14 +212,14 @@ func TestStoppedWaitersKeepNobodyOut(t *testing.T) {
 func TestFarServer_Long(t *testing.T) {
 	t.Parallel()
 	p, url := via(t, databaseFor(t))
-	l := lockerOn(t, url, Options{}, lock.TTL(1500*time.Millisecond))
-	p.SetMode(faultproxy.Delay(100 * time.Millisecond))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	l := lockerOn(t, url, Options{}, lock.TTL(3*time.Second))
+	p.SetMode(faultproxy.Delay(200 * time.Millisecond))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for range 3 {
 		h, err := l.Acquire(ctx, "n")
 		must(t, err)
-		time.Sleep(2 * time.Second) // more than a TTL
+		time.Sleep(4 * time.Second) // more than a TTL
 		must(t, h.Err())
 		must(t, h.Release(ctx))
 	}

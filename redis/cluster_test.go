@@ -111,11 +111,12 @@ func TestCluster(t *testing.T) {
 			})
 		}
 		time.Sleep(50 * time.Millisecond) // they hang
-		for _, name := range there {
+		// Only a few, since the cluster gives the node up after 2 s.
+		for _, name := range there[:5] {
 			must(t, pair(name))
 		}
 		if n := back.Load(); n > 0 {
-			t.Errorf("50 locks on the other nodes were there only when %d had given up on the one that is away", n)
+			t.Errorf("5 locks on the other nodes were there only when %d had given up on the one that is away", n)
 		}
 		must(t, c.Nodes[0].Resume())
 		hanging.Wait()
@@ -283,7 +284,7 @@ func TestRenew_OneMasterOfManyLocksIsSilent_Long(t *testing.T) {
 	began := time.Now()
 	held := heldInCluster(t, l, 20_000, true)
 	// Renewing them costs this process about as much as taking them: seconds, on a busy machine.
-	ttl := max(3*time.Second, 2*time.Since(began))
+	ttl := max(3*time.Second, 2*time.Since(began)).Round(time.Second)
 	held = append(held, heldInCluster(t, l, 20, false, lock.TTL(ttl))...)
 	must(t, c.Nodes[0].Pause())
 	time.Sleep(14 * time.Second) // every lock is due meanwhile

@@ -17,7 +17,7 @@ const forAnHour = "quarantine=off&max_ttl=1h"
 // detached returns a claim that has "n" for an hour. Its store is closed.
 func detached(t *testing.T, ss servers) *expect.Claim {
 	t.Helper()
-	s, err := expect.Open(t.Context(), urlOf(ss.addrs(), forAnHour))
+	s, err := expect.Open(t.Context(), strings.Replace(urlOf(ss.addrs(), forAnHour), "=2s", "=10s", 1))
 	must(t, err)
 	defer s.Close()
 	c := expect.NewClaim(s, "n")

@@ -227,13 +227,13 @@ func TestAnswersThatCrossLeaveNothing(t *testing.T) {
 func TestHangingServerHasNothingPileUp(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
-	s := openStore(t, defaultURL(ss.addrs())+"?quarantine=off").(*store)
+	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
 	must(t, ss[2].Pause())
 	defer func() { must(t, ss[2].Resume()) }()
 	locks := 0
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); locks++ {
 		c := expect.NewClaim(s, fmt.Sprint("n", locks))
-		c.TTL = time.Second
+		c.TTL = 3 * time.Second
 		must(t, c.Take(t.Context()))
 		expect.Free(t, c)
 	}

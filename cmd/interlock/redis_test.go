@@ -153,9 +153,9 @@ func TestRedisAwayEndsCommand(t *testing.T) {
 	const ttl = 5 * time.Second
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Dir: t.TempDir()})
 	work := newBusy(t)
-	deaf := start(t, server.URL(), append([]string{"--ttl=" + ttl.String(), "deaf", "--"}, work.argv()...)...)
+	deaf := start(t, server.URL(), append([]string{"--quiet", "--ttl=" + ttl.String(), "deaf", "--"}, work.argv()...)...)
 	work.mustWork()
-	good := start(t, server.URL(), "--ttl="+ttl.String(), "good", "--", "sh", "-c",
+	good := start(t, server.URL(), "--quiet", "--ttl="+ttl.String(), "good", "--", "sh", "-c",
 		`exec 2>/dev/null; trap "echo told; exit 0" TERM; echo ready; while :; do sleep 0.01; done`)
 	good.expect("ready")
 	if err := server.Pause(); err != nil {

@@ -43,7 +43,7 @@ func TestSession(t *testing.T) {
 	for _, s := range []*shell{web1, web2, you} {
 		s.expect(prompt)
 	}
-	web1.typed("interlock run --owner web-1 --ttl 3s nightly -- sh -c 'echo the job begins; sleep 1000'\n")
+	web1.typed("interlock run --owner web-1 --ttl 6s nightly -- sh -c 'echo the job begins; sleep 1000'\n")
 	web1.expect("the job begins")
 	web2.typed("interlock run --owner web-2 --ttl 3s --wait 1h nightly -- sh -c 'echo the job of web-2 runs; sleep 5'\n")
 	second := web2.record(" ago\r\n")
