@@ -49,6 +49,7 @@ type nodeState struct {
 	yielded    int64 // what requests up to this number took is given back
 	inFlight   int   // how many requests have no answer yet
 	late       int64 // the server may carry out a request without an answer until then, in ms of its clock
+	findErr    error // why Resume could not learn whether the lock is there; nil after a later answer
 	left       bool  // the lock or a place in the queue may be there
 	since      bool  // an answer came after the last request to free something
 	tried      bool  // the server may have freed the lock without an answer
@@ -106,14 +107,14 @@ func (h *claimState) recordAcquire(i int, number int64, place bool, answer any, 
 	granted, lost := answer == int64(1), err != nil && !unsent(err)
 	switch {
 	case granted:
-		s.left = true
+		s.left, s.findErr = true, nil
 		if number > s.yielded {
 			s.number = max(s.number, number)
 		}
 	case lost:
 		s.left, s.late = true, max(s.late, latest)
 	case err == nil && answer != any(overtaken):
-		s.left = s.left || place
+		s.left, s.findErr = s.left || place, nil
 		if s.number < number {
 			s.number = 0
 		}

@@ -80,7 +80,8 @@ func (s *store) Resume(ctx context.Context, c *driver.Claim) {
 	for i, e := range entries {
 		h.nodes[i] = nodeState{number: e.number, left: true}
 		if errs[i] != nil {
-			failed = append(failed, s.nodes[i].classifyError(errs[i]))
+			h.nodes[i].findErr = s.nodes[i].classifyError(errs[i])
+			failed = append(failed, h.nodes[i].findErr)
 		} else if e.number > 0 {
 			h.number, h.arrival, h.owner, left = max(h.number, e.number), e.arrival, e.owner, append(left, e.left)
 		}

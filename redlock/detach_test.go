@@ -98,6 +98,25 @@ func TestResume_WithoutAMajority(t *testing.T) {
 	}
 }
 
+func TestResume_ServerThatWasAwayMayHaveTheLock(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{})
+	first := detached(t, ss)
+	must(t, ss[2].Kill())
+	c := resume(t, ss, first)
+	if c.State != driver.Granted {
+		t.Fatalf("Resume: %+v", c.Answer)
+	}
+	must(t, admin(t, ss[0].Addr()).Del(t.Context(), lockKey).Err()) // as if it had missed the last Detach
+	if err := c.Renew(t.Context()); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("while a majority may have the lock: %v", err)
+	}
+	must(t, admin(t, ss[1].Addr()).Del(t.Context(), lockKey).Err())
+	if err := c.Renew(t.Context()); !errors.Is(err, driver.ErrTaken) {
+		t.Errorf("after a majority has lost it: %v", err)
+	}
+}
+
 func TestResume_BrokenOrReleased(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})

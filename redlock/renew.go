@@ -66,11 +66,11 @@ func (r *renewal) ask(ctx context.Context, i int) {
 	operations, entries, which := make([]operation, 0, len(r.asked)), make([]string, len(r.asked)), make([]int, 0, len(r.asked))
 	for k := range r.asked {
 		a := &r.asked[k]
-		if number := a.h.beginRenew(i, time.Duration(a.ms)*time.Millisecond); number > 0 {
+		if number, err := a.h.beginRenew(i, time.Duration(a.ms)*time.Millisecond); number > 0 {
 			entries[k] = a.h.entry(number, "")
 			operations, which = append(operations, operation{a.op, &a.h.keys, &entries[k], &a.ms}), append(which, k)
 		} else {
-			r.count(k, i, int64(0), nil)
+			r.count(k, i, int64(0), err)
 		}
 	}
 	if len(operations) == 0 {
@@ -154,12 +154,12 @@ func (r *renewal) close(claims []*driver.Claim) {
 }
 
 // beginRenew returns the number of the request by which server i has the lock, or 0 if it does
-// not. It notes that the server may keep the lock for ttl from now.
-func (h *claimState) beginRenew(i int, ttl time.Duration) int64 {
+// not, or an error if that is unknown. It notes that the server may keep the lock for ttl from now.
+func (h *claimState) beginRenew(i int, ttl time.Duration) (int64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.extendExpiry(ttl)
-	return h.nodes[i].number
+	return h.nodes[i].number, h.nodes[i].findErr
 }
 
 // recordLoss notes that server i no longer has the lock from the request that wrote entry.
