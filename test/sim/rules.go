@@ -39,6 +39,8 @@ const (
 	leaveBound = 250 * time.Millisecond
 	staleBound = 5 * time.Second // how much longer it may take while connections are silent for ever
 	leftBound  = 3 * time.Second // the same: what was not answered is tried again after 2 s at most
+
+	callBound = 6250 * time.Millisecond // the longest timeout of a call to the store
 )
 
 // Has implements [torture.Holder].
@@ -307,6 +309,9 @@ func (w *World) examine(name string, seen []look, now time.Time) {
 				until := later(later(a.left, a.stays), a.c.links[i].calm())
 				if !dead.IsZero() || !a.c.isOpen() { // what it sent may still arrive, and nobody frees it
 					until = until.Add(a.ttl * 7 / 6)
+				}
+				if w.redlock && a.h == nil { // without a majority, a call asks until its timeout even if its caller has left
+					until = later(until, slices.MinFunc([]time.Time{w.calm(a.c, w.quorum()), a.left.Add(callBound)}, time.Time.Compare))
 				}
 				until = later(until, at.since) // an offer to one who has left is short
 				if now.Sub(a.c.links[i].staleUntil()) < staleBound {
