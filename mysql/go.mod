@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20261226190744-7466c1725254
+	github.com/interlock-go/lock v0.0.0-20261226201826-fd020b60bb65
 )
 
 require (

@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20261226190744-7466c1725254
+	github.com/interlock-go/lock v0.0.0-20261226201826-fd020b60bb65
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
