@@ -66,12 +66,8 @@ func (s *Store) read(ctx context.Context, updates []*update) {
 	if updates = filter(updates, func(u *update) bool { return u.edit == nil }); len(updates) == 0 {
 		return
 	}
-	keys := make([]string, len(updates))
-	for i, u := range updates {
-		keys[i] = u.key
-	}
 	sent := driver.Now()
-	snapshots, err := s.backend.Read(ctx, keys)
+	snapshots, err := s.snapshots(ctx, updates)
 	if err != nil {
 		if !errors.Is(err, ErrConflict) {
 			failAll(updates, err)
@@ -100,6 +96,29 @@ func (s *Store) read(ctx context.Context, updates []*update) {
 		}
 	}
 }
+
+// snapshots reads the records. A [Creator] also creates those that a claim asks for the first time.
+func (s *Store) snapshots(ctx context.Context, updates []*update) ([]Snapshot, error) {
+	keys := make([]string, len(updates))
+	var wanted []string
+	for i, u := range updates {
+		keys[i] = u.key
+		if s.creator != nil && slices.ContainsFunc(u.claims, isFirstTake) {
+			wanted = append(wanted, u.key)
+		}
+	}
+	if wanted == nil {
+		return s.backend.Read(ctx, keys)
+	}
+	snapshots, err := s.creator.ReadOrCreate(ctx, keys, wanted)
+	// Also after an error: unused records may have filled the storage.
+	if err != nil || slices.ContainsFunc(snapshots, func(s Snapshot) bool { return s.Version != "" && s.Data == "" }) {
+		s.sweeps.start()
+	}
+	return snapshots, err
+}
+
+func isFirstTake(c *driver.Claim) bool { return c.Op == driver.Take && stateOf(c).last.Load() == nil }
 
 // write stores the edits. An update that is not done afterwards starts over.
 func (s *Store) write(ctx context.Context, updates []*update, attempt int) {

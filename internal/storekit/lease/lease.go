@@ -71,6 +71,14 @@ type Receipt struct {
 	Err     error     // why this change was not applied, if another attempt is futile for now
 }
 
+// Creator is a [Backend] that can create records as it reads. A name's first use then costs no
+// more round trips than a later one.
+type Creator interface {
+	// ReadOrCreate is Read, but tries to create the missing ones among wanted, empty. Now and
+	// Floor of such a record are from after its creation.
+	ReadOrCreate(ctx context.Context, keys, wanted []string) ([]Snapshot, error)
+}
+
 // Lister is a [Backend] that supports lock.List.
 type Lister interface {
 	// List yields the records whose keys begin with prefix. It may yield others too.

@@ -24,6 +24,7 @@ type Store struct {
 	backend Backend
 	config  Config
 	watcher Watcher // may be nil
+	creator Creator // may be nil
 	local   localWaiters
 	groups  groups
 	sweeps  sweepSchedule
@@ -38,6 +39,7 @@ func New(backend Backend, config Config) *Store {
 	config.Batch, config.Parallel = max(config.Batch, 1), max(config.Parallel, 1)
 	s := &Store{backend: backend, config: config}
 	s.watcher, s.config.Traits.Watch = backend.(Watcher)
+	s.creator, _ = backend.(Creator)
 	s.sweeps.sweeper, _ = backend.(Sweeper)
 	return s
 }
