@@ -43,36 +43,68 @@ local function at(place)
   return unpack(reply)
 end
 
+-- start is the rank of the first holder. Before it is the index: see scripts_slots.go.
+local start = shared and (redis.call('ZRANK', KEYS[4], '-') or -1) + 1 or 0
+
+local function numberAt(rank)
+  return select(2, at(rank)) + ` + anyOthers + `
+end
+
+-- remove takes the members of one holder out of holders, and the index with the last one.
+local function remove(holder, ...)
+  redis.call('ZREM', KEYS[4], holder, ...)
+  if start > 0 then
+    start = start - redis.call('ZREM', KEYS[4], string.match(holder, '^%S+'))
+    if not at(start) then
+      redis.call('DEL', KEYS[4])
+      start = 0
+    end
+  end
+end
+
 if shared then
-  local first, over = at(0)
+  local first, over = at(start)
   while first and tonumber(over) <= now do
-    redis.call('ZREM', KEYS[4], first)
-    first, over = at(0)
+    remove(first)
+    first, over = at(start)
   end
 else
   redis.call('DEL', KEYS[4])
 end
 local readers = not shared or string.sub(held, 1, 4) == '* r '
+local mixed = false -- census has found holders whose others differ
 
--- census returns the number of holders, the least others among them, the slots in use, and the
--- claim's own slot. If one holder has a slot, there are no more holders than slots.
+-- census returns the number of holders, the least others among them, the ids by the slots in use
+-- unless the index has those, and the number of the claim's own slot.
 local function census()
   local room, taken, own = ` + anyOthers + `, {}, nil
-  if readers then
+  if readers or start > 0 then
     local last = at(-1)
-    return last and redis.call('ZRANK', KEYS[4], last) + 1 or 0, room, taken
+    local n = last and redis.call('ZRANK', KEYS[4], last) + 1 - start or 0
+    if readers then
+      return n, room, taken
+    elseif n == start - 1 then
+      local rank = redis.call('ZRANK', KEYS[4], id)
+      return n, tonumber(string.match(last, '^%S+ (%d+)')), nil, rank and numberAt(rank)
+    end
   end
-  local holders = redis.call('ZRANGE', KEYS[4], 0, -1)
-  for _, holder in ipairs(holders) do
+  local holders = redis.call('ZRANGE', KEYS[4], start, -1)
+  for i, holder in ipairs(holders) do
     local who, allows, number = string.match(holder, '^(%S+) (%d+)#?(%d*)')
-    room = math.min(room, tonumber(allows))
-    if number ~= '' then
-      taken[tonumber(number)] = true
-      own = who == id and '#' .. number or own
+    allows, number = tonumber(allows), number ~= '' and tonumber(number)
+    mixed = mixed or i > 1 and allows ~= room
+    room = math.min(room, allows)
+    if number then
+      taken[number] = who
+      own = who == id and number or own
     end
   end
   readers = room == ` + anyOthers + `
   return #holders, room, taken, own
+end
+
+local function slotOf(number)
+  return number and string.format('#%.0f', number) or ''
 end
 
 local function member(suffix)
@@ -148,12 +180,12 @@ local slot = ''
 if redis.call('ZRANK', KEYS[5], id) then
   return redis.error_reply('ERR acquisition was abandoned')
 end
-` + sharedPrelude + queueFunctions + admit + `
+` + sharedPrelude + queueFunctions + admit + slotIndex + `
 if foreign then
   return foreign
 end
-local holders, room, taken, own = census()
-slot = own or ''
+local holders, room, taken, number = census()
+slot = slotOf(number)
 if expiry(member('+')) then
   return redis.error_reply('ERR acquisition was already released')
 end
@@ -164,22 +196,22 @@ if shared and not mine then
   fits = n and n <= math.min(least, tonumber(others))
 end
 if not fits then
-  local _, over = at(0)
+  local _, over = at(start)
   local left = over and over - now or redis.call('PTTL', KEYS[1])
 ` + enqueue + `
 end
-if slot == '' and others ~= '` + anyOthers + `' then
-  local free = 0
-  while taken[free] do
-    free = free + 1
-  end
-  slot, readers = '#' .. free, false
+if not number and others ~= '` + anyOthers + `' then
+  number = freeNumber(holders, taken)
+  slot, readers = slotOf(number), false
 end
 redis.call('ZADD', KEYS[4], math.max(now + ttl, mine or 0), member('')) -- a late copy must not cut what was added since
 mark()
+if not mine then
+  index(number, holders, room, taken)
+end
 leave(id)
 admit(mine and holders or holders + 1, math.min(room, tonumber(others)))
-return tonumber(string.sub(slot, 2)) or 0
+return number or 0
 `)
 
 // renewSharedScript renews one hold of a lock that several have. It answers 1, or 0 if there is
@@ -212,7 +244,7 @@ local void = KEYS[5]
 ` + sharedPrelude + queueFunctions + admit + `
 if slot == '' and others ~= '` + anyOthers + `' then
   local _, _, _, own = census()
-  slot = own or ''
+  slot = slotOf(own)
 end
 local mine = expiry(member('')) or expiry(member('+'))
 if mine and keep ~= '0' then
@@ -223,7 +255,7 @@ if mine and keep ~= '0' then
   return 0
 end
 if mine then
-  redis.call('ZREM', KEYS[4], member(''), member('+'))
+  remove(member(''), member('+'))
   if mark() then
     if redis.call('PTTL', KEYS[2]) ~= -2 then
       admit(census())
