@@ -1,17 +1,15 @@
 package acceptance
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,33 +18,30 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-var update = flag.Bool("update", false, "write the result of BenchmarkGrowth into docs/scaling.md")
-
 // load is one run of a workload: n units of work, through four Lockers.
 type load struct {
 	n       int
 	url     string
 	name    string
-	lockers [4]lock.Locker
+	lockers []lock.Locker
 }
 
 // workload is work that grows in one dimension.
 type workload struct {
 	name string
-	n    int
+	n    int            // 0 for a workload that runs only on the stores of nOn
 	nOn  map[string]int // for stores that differ
 	run  func(context.Context, load) error
 }
 
 var workloads = []workload{
 	{"waiters", 100, nil, func(ctx context.Context, l load) error { return l.queue(ctx, 0) }},
-	{"readers", 100, map[string]int{"redis": 1000}, func(ctx context.Context, l load) error {
-		return l.holdAll(ctx, l.n, func(int) string { return l.name }, lock.Shared())
+	{"readers", 100, map[string]int{"redis": 1000}, readers},
+	{"slot waiters", 300, nil, slotWaiters},
+	{"held slots", 0, map[string]int{"redis": 1000}, func(ctx context.Context, l load) error {
+		return l.holdAll(ctx, 64, func(int) string { return l.name }, lock.Slots(l.n))
 	}},
-	{"slot waiters", 300, nil, func(ctx context.Context, l load) error { return l.queue(ctx, 5*time.Millisecond, lock.Slots(10)) }},
-	{"held locks", 1000, map[string]int{"redis": 10_000, "postgres": 250, "file": 250, "kubernetes": 100}, func(ctx context.Context, l load) error {
-		return l.holdAll(ctx, 64, l.numbered)
-	}},
+	{"held locks", 1000, map[string]int{"redis": 10_000, "postgres": 250, "file": 250, "kubernetes": 100}, heldLocks},
 	{"names ever used", 500, map[string]int{"kubernetes": 100}, func(ctx context.Context, l load) error {
 		return l.each(32, func(i int, locker lock.Locker) error { return lock.Do(ctx, locker, l.numbered(i), holdFor(0)) })
 	}},
@@ -56,71 +51,117 @@ var workloads = []workload{
 	{"processes", 5, nil, func(ctx context.Context, l load) error { return l.processes(ctx) }},
 }
 
+func readers(ctx context.Context, l load) error {
+	return l.holdAll(ctx, l.n, func(int) string { return l.name }, lock.Shared())
+}
+
+func slotWaiters(ctx context.Context, l load) error {
+	return l.queue(ctx, 5*time.Millisecond, lock.Slots(10))
+}
+
+func heldLocks(ctx context.Context, l load) error { return l.holdAll(ctx, 64, l.numbered) }
+
 // BenchmarkGrowth runs each workload at size N and at 10 N, on stock servers and with the
 // documented minimal rights. -short divides the sizes by 50.
 func BenchmarkGrowth(b *testing.B) {
-	var table strings.Builder
-	table.WriteString("| store | work | N | ms | ms at 10 N | factor | client MiB | connections | server CPU ms |\n|---|---|---:|---:|---:|---:|---:|---:|---:|\n")
 	for _, store := range slices.Sorted(maps.Keys(stores)) {
 		b.Run(store, func(b *testing.B) {
-			d := deploy(b, stores[store], catalog.Options{})
-			if d.Name == "redlock" {
-				d.URL += "?quarantine=off"
+			url, servers := growthURL(b, store, catalog.Options{}), watchServers(b)
+			for _, w := range workloads {
+				n := w.size(store)
+				if n == 0 {
+					continue
+				}
+				b.Run(w.name, func(b *testing.B) {
+					small, large := w.grow(b, servers, url, n)
+					publish(b, "growth", []string{store, w.name}, 2, strconv.Itoa(n),
+						fmt.Sprint(small.time.Milliseconds()), fmt.Sprint(large.time.Milliseconds()),
+						fmt.Sprintf("%.1f", large.time.Seconds()/small.time.Seconds()),
+						fmt.Sprintf("%.0f → %.0f", small.mebibytes, large.mebibytes),
+						fmt.Sprintf("%d → %d", small.connections, large.connections),
+						fmt.Sprintf("%d → %d", small.cpu.Milliseconds(), large.cpu.Milliseconds()))
+				})
 			}
-			rows := ""
-			for b.Loop() {
-				rows = grow(b, store, d.URL)
-			}
-			table.WriteString(rows)
 		})
-	}
-	fmt.Print(table.String())
-	if *update && !b.Failed() {
-		const page = "../../docs/scaling.md"
-		block := regexp.MustCompile(`(?s)(<!-- growth: [^\n]*\n).*?(<!-- /growth -->)`)
-		writeFile(b, page, block.ReplaceAllString(readFile(b, page), "${1}"+table.String()+"${2}"), 0o644)
 	}
 }
 
-// grow returns the table's rows for one store.
-func grow(b *testing.B, store, url string) string {
-	var rows strings.Builder
-	servers := watchServers(b)
-	for _, w := range workloads {
-		n, ok := w.nOn[store]
-		if !ok {
-			n = w.n
-		}
-		if testing.Short() {
-			n = max(n/50, 1)
-		}
-		small, err := w.measure(b, servers, url, n)
-		if errors.Is(err, lock.ErrUnsupported) {
-			continue
-		}
-		large, errLarge := w.measure(b, servers, url, 10*n)
-		if err := errors.Join(err, errLarge); err != nil {
-			b.Errorf("%s: %.1000v", w.name, err)
-		}
-		fmt.Fprintf(&rows, "| %s | %s | %d | %d | %d | %.1f | %.0f → %.0f | %d → %d | %d → %d |\n", store, w.name, n,
-			small.time.Milliseconds(), large.time.Milliseconds(), large.time.Seconds()/small.time.Seconds(),
-			small.mebibytes, large.mebibytes, small.connections, large.connections, small.cpu.Milliseconds(), large.cpu.Milliseconds())
+// growthURL starts a store.
+func growthURL(b *testing.B, store string, o catalog.Options) string {
+	d := deploy(b, stores[store], o)
+	if d.Name == "redlock" {
+		return catalog.WithQuery(d.URL, "quarantine=off")
 	}
-	return rows.String()
+	return d.URL
+}
+
+func (w workload) size(store string) int {
+	n := cmp.Or(w.nOn[store], w.n)
+	if testing.Short() {
+		return (n + 49) / 50
+	}
+	return n
+}
+
+// grow measures the workload at n and at 10 n. It skips b if the store lacks a feature.
+func (w workload) grow(b *testing.B, servers *serverSet, url string, n int) (small, large cost) {
+	for b.Loop() {
+		var err error
+		if small, err = w.measure(b, servers, url, n); err == nil {
+			large, err = w.measure(b, servers, url, 10*n)
+		}
+		if errors.Is(err, lock.ErrUnsupported) {
+			b.Skipf("%.200v", err)
+		}
+		if err != nil {
+			b.Fatalf("%.1000v", err)
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(small.time.Milliseconds()), "ms")
+	b.ReportMetric(float64(large.time.Milliseconds()), "ms-at-10N")
+	b.ReportMetric(large.mebibytes, "MiB-at-10N")
+	b.ReportMetric(float64(large.connections), "connections-at-10N")
+	b.ReportMetric(float64(large.cpu.Milliseconds()), "server-CPU-ms-at-10N")
+	return small, large
 }
 
 func (w workload) measure(b *testing.B, servers *serverSet, url string, n int) (cost, error) {
 	l := load{n: n, url: url, name: fmt.Sprintf("growth/%d", time.Now().UnixNano())}
 	ctx := bounded(b)
 	servers.idleSockets = min(servers.idleSockets, servers.sockets()) // an earlier client may still have been leaving
-	for i := range l.lockers {
-		l.lockers[i] = open(b, url)
-		defer l.lockers[i].Close()
-		must(b, lock.Do(ctx, l.lockers[i], "warm-up", holdFor(0)))
-	}
+	l.lockers = openWarm(b, url, 4)
+	defer closeLockers(l.lockers)
 	m := startMeter(servers)
 	err := w.run(ctx, l)
 	return m.stop(), err
+}
+
+// openWarm opens n Lockers, each of which has had a lock. The caller must close them.
+func openWarm(b *testing.B, url string, n int) []lock.Locker {
+	ctx := bounded(b)
+	l := load{n: n, lockers: make([]lock.Locker, n)}
+	err := l.each(n, func(i int, _ lock.Locker) (err error) {
+		if l.lockers[i], err = lock.Open(ctx, url); err != nil {
+			return err
+		}
+		return lock.Do(ctx, l.lockers[i], "warm-up/"+strconv.Itoa(i), holdFor(0))
+	})
+	if err != nil {
+		closeLockers(l.lockers)
+		b.Fatalf("%.1000v", err)
+	}
+	return l.lockers
+}
+
+func closeLockers(lockers []lock.Locker) {
+	var all sync.WaitGroup
+	for _, l := range lockers {
+		if l != nil {
+			all.Go(func() { l.Close() })
+		}
+	}
+	all.Wait()
 }
 
 func holdFor(d time.Duration) func(context.Context, *lock.Handle) error {
