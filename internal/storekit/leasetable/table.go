@@ -17,7 +17,7 @@ const (
 	never    = "(1 = 0)"
 )
 
-// table implements [lease.Backend], [lease.Lister] and [lease.Sweeper].
+// table implements [lease.Backend], [lease.Creator], [lease.Lister] and [lease.Sweeper].
 type table struct {
 	pool    *pool
 	dialect *Dialect
@@ -63,14 +63,18 @@ func scanSnapshot(row Scanner) (s lease.Snapshot, err error) {
 	return s, err
 }
 
-// Read gets a row with the clock even if there is no record.
 func (t *table) Read(ctx context.Context, keys []string) ([]lease.Snapshot, error) {
+	return t.ReadOrCreate(ctx, keys, nil)
+}
+
+// ReadOrCreate creates records only on Postgres. It gets a row with the clock even if there is no record.
+func (t *table) ReadOrCreate(ctx context.Context, keys, wanted []string) ([]lease.Snapshot, error) {
 	snapshots := make([]lease.Snapshot, len(keys))
 	if t.missing {
 		return snapshots, nil
 	}
-	rows, err := query(ctx, t, scanSnapshot, "SELECT COALESCE(name, ''), COALESCE(version, 0), COALESCE(record, ''), "+t.dialect.now+", "+t.readOnlyIf+
-		" FROM (SELECT 1 AS one) AS one LEFT JOIN "+t.quoted+" ON name IN ("+list("?", len(keys))+")", arguments(keys)...)
+	statement, args := t.readStatement(keys, wanted)
+	rows, err := query(ctx, t, scanSnapshot, statement, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -84,6 +88,14 @@ func (t *table) Read(ctx context.Context, keys []string) ([]lease.Snapshot, erro
 		}
 	}
 	return snapshots, nil
+}
+
+func (t *table) readStatement(keys, wanted []string) (string, []any) {
+	if t.dialect == Postgres {
+		return t.postgresRead(keys, wanted)
+	}
+	return "SELECT COALESCE(name, ''), COALESCE(version, 0), COALESCE(record, ''), " + t.dialect.now + ", " + t.readOnlyIf +
+		" FROM (SELECT 1 AS one) AS one LEFT JOIN " + t.quoted + " ON name IN (" + list("?", len(keys)) + ")", arguments(keys)
 }
 
 func arguments(keys []string) []any {

@@ -173,48 +173,6 @@ func (t *table) checkUpdate(ctx context.Context, conn Conn, changed, repeated bo
 	return nil
 }
 
-// updateBatch updates rows of Postgres in one commit. It waits for none of them, so two batches
-// cannot deadlock. The last SELECT sees the rows as they were before.
-func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
-	var args []any
-	for _, u := range updates {
-		args = append(args, u.args()...)
-	}
-	statement := fmt.Sprintf(`WITH c (next, keep_until, record, name, old) AS (VALUES %s),
-		locked AS (SELECT c.next, c.keep_until, c.record, c.name, c.old
-			FROM %s t JOIN c ON t.name = c.name AND t.version = c.old WHERE NOT %s FOR UPDATE OF t SKIP LOCKED),
-		updated AS (UPDATE %[2]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c
-			WHERE t.name = c.name AND t.version = c.old%[4]s RETURNING t.name)
-		SELECT c.name, c.name IN (SELECT name FROM updated) FROM %[2]s t JOIN c ON t.name = c.name AND t.version = c.old`,
-		list("(?::bigint, ?::bigint, ?::text, ?::text, ?::bigint)", len(updates)), t.quoted, t.readOnlyIf, durableCommit)
-	type outcome struct {
-		key     string
-		updated bool
-	}
-	repeated := areRepeated(updates)
-	rows, err := withConn(ctx, t, func(conn Conn) ([]outcome, error) {
-		rows, err := queryOn(ctx, t, conn, func(row Scanner) (o outcome, err error) {
-			err = row.Scan(&o.key, &o.updated)
-			return o, err
-		}, statement, args...)
-		if err != nil {
-			return nil, err
-		}
-		return rows, t.checkUpdate(ctx, conn, slices.ContainsFunc(rows, func(o outcome) bool { return o.updated }), repeated)
-	})
-	if err != nil {
-		return err
-	}
-	for _, u := range updates {
-		if slices.Contains(rows, outcome{u.Key, true}) {
-			u.applied()
-		} else if slices.Contains(rows, outcome{u.Key, false}) {
-			t.locked.note(ctx, u, 0)
-		}
-	}
-	return nil
-}
-
 // skipLocked returns the updates whose rows nobody has locked. MySQL's UPDATE has no SKIP LOCKED.
 func (t *table) skipLocked(ctx context.Context, updates []rowUpdate) ([]rowUpdate, error) {
 	free, err := t.withoutLocked(ctx, keysOf(updates))

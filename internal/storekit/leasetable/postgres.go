@@ -1,0 +1,97 @@
+package leasetable
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Postgres gets a batch as arrays, so that a connection prepares one statement for all sizes.
+// They are sent as text, which every driver can do. The subquery hides their length from the
+// planner, which would otherwise plan each call anew.
+const (
+	textArray   = "(SELECT ?::text::text[])"
+	bigintArray = "(SELECT ?::text::bigint[])"
+)
+
+var escapeElement = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// arrayOf returns the text of an array with one element for each item.
+func arrayOf[T any](items []T, element func(T) string) string {
+	elements := make([]string, len(items))
+	for i, item := range items {
+		elements[i] = escapeElement.Replace(element(item))
+	}
+	return `{"` + strings.Join(elements, `","`) + `"}`
+}
+
+func arrayOfKeys(keys []string) string { return arrayOf(keys, func(key string) string { return key }) }
+
+// postgresRead returns the statement of ReadOrCreate. OFFSET 0 makes it look each name up in the index.
+//
+// New rows are inserted in order, so that two batches cannot deadlock. They are kept for an hour,
+// rounded as package lease does. Their commit does not wait for the disk or a standby: the write
+// that takes the lock does, and covers all commits before it.
+func (t *table) postgresRead(keys, wanted []string) (string, []any) {
+	found := "SELECT t.* FROM unnest(" + textArray + ") k (name), LATERAL (SELECT name, version, record FROM " + t.quoted + " WHERE name = k.name OFFSET 0) t"
+	server := "SELECT " + t.readOnlyIf + " AS read_only"
+	read := "SELECT COALESCE(name, ''), COALESCE(version, 0), COALESCE(record, ''), " + t.dialect.now + ", read_only FROM server LEFT JOIN found ON true"
+	with := "WITH server AS (" + server + "), found AS (" + found + ")"
+	if len(wanted) == 0 {
+		return with + " " + read, []any{arrayOfKeys(keys)}
+	}
+	return fmt.Sprintf(`%s, created AS (INSERT INTO %s (name, version, keep_until, record)
+			SELECT name, ?::bigint, (%s / 600000000 + 7) * 600, '' FROM unnest(%s) w (name)
+			WHERE name NOT IN (SELECT name FROM found) AND NOT (SELECT read_only FROM server) ORDER BY name COLLATE "C"
+			ON CONFLICT DO NOTHING RETURNING name, version, record, %[3]s, set_config('synchronous_commit', 'off', true) = '')
+		%[5]s UNION ALL SELECT * FROM created`, with, t.quoted, t.dialect.now, textArray, read),
+		[]any{arrayOfKeys(keys), rand.Int64(), arrayOfKeys(wanted)}
+}
+
+// updateBatch updates rows of Postgres in one commit. It waits for none of them, so two batches
+// cannot deadlock. The last SELECT finds the rows that were skipped: it sees them as they were before.
+func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
+	statement := fmt.Sprintf(`WITH c (next, keep_until, record, name, old) AS (SELECT * FROM unnest(%s, %[1]s, %s, %[2]s, %[1]s)),
+		locked AS MATERIALIZED (SELECT c.* FROM c, LATERAL (SELECT FROM %[3]s WHERE name = c.name AND version = c.old FOR UPDATE SKIP LOCKED) t WHERE NOT %s),
+		updated AS (UPDATE %[3]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c
+			WHERE t.name = c.name AND t.version = c.old%[5]s RETURNING t.name)
+		SELECT name, true FROM updated UNION ALL SELECT name, false FROM (SELECT * FROM c WHERE name NOT IN (SELECT name FROM updated)) c,
+			LATERAL (SELECT FROM %[3]s WHERE name = c.name AND version = c.old OFFSET 0) t`,
+		bigintArray, textArray, t.quoted, t.readOnlyIf, durableCommit)
+	args := []any{
+		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.next, 10) }),
+		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.KeepUntil.Unix(), 10) }),
+		arrayOf(updates, func(u rowUpdate) string { return u.Data }),
+		arrayOfKeys(keysOf(updates)),
+		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.old, 10) }),
+	}
+	type outcome struct {
+		key     string
+		updated bool
+	}
+	repeated := areRepeated(updates)
+	rows, err := withConn(ctx, t, func(conn Conn) ([]outcome, error) {
+		rows, err := queryOn(ctx, t, conn, func(row Scanner) (o outcome, err error) {
+			err = row.Scan(&o.key, &o.updated)
+			return o, err
+		}, statement, args...)
+		if err != nil {
+			return nil, err
+		}
+		return rows, t.checkUpdate(ctx, conn, slices.ContainsFunc(rows, func(o outcome) bool { return o.updated }), repeated)
+	})
+	if err != nil {
+		return err
+	}
+	for _, u := range updates {
+		if slices.Contains(rows, outcome{u.Key, true}) {
+			u.applied()
+		} else if slices.Contains(rows, outcome{u.Key, false}) {
+			t.locked.note(ctx, u, 0)
+		}
+	}
+	return nil
+}
