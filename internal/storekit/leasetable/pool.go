@@ -83,10 +83,12 @@ func (p *pool) shrink() {
 }
 
 func (p *pool) eachIdle(f func(*member)) {
-	for range len(p.idle) {
-		if m := take(p.idle); m != nil {
-			f(m)
-		}
+	var idle []*member // f may put them back
+	for m := take(p.idle); m != nil; m = take(p.idle) {
+		idle = append(idle, m)
+	}
+	for _, m := range idle {
+		f(m)
 	}
 }
 
@@ -262,7 +264,8 @@ func (p *pool) justBroke() bool {
 	return broke != nil && time.Since(*broke) <= pingAfter
 }
 
-// put takes back a connection that works, which makes the reserve unnecessary.
+// put takes back a connection that works, which makes the reserve unnecessary. It is the next to be
+// used, since the other idle ones may need a ping.
 func (p *pool) put(m *member) {
 	to := p.idle
 	if p.isOutdated(m) {
@@ -273,6 +276,11 @@ func (p *pool) put(m *member) {
 	if p.life.Err() == nil {
 		spare = take(p.reserve)
 		to <- m
+		for range len(to) - 1 {
+			if older := take(to); older != nil {
+				to <- older
+			}
+		}
 	}
 	p.mu.Unlock()
 	p.release(spare, false)
