@@ -39,6 +39,7 @@ func testDatabase(t *testing.T, d *database) {
 		"old dump": d.oldDump, "sweep": d.sweep, "long MinHold": d.longMinHold, "list": d.list, "dropped table": d.droppedTable,
 		"batch of renewals": d.batchOfRenewals, "sweep after jobs": d.sweepAfterJobs, "longest record key": d.longestRecordKey,
 		"malformed record": d.malformedRecord, "tickets of one table": d.ticketsOfOneTable,
+		"batch of releases": d.batchOfReleases, "overlapping batches": d.overlappingBatches,
 	}
 	if d.server != nil {
 		tests["rights"], tests["reserve after restart"] = d.rights, d.reserveAfterRestart

@@ -23,7 +23,7 @@ type Dialect struct {
 	// durability selects, for a schema and a table, why the table does not survive a crash.
 	durability string
 
-	calls, batch, parallel int // see driver.Traits and lease.Config
+	calls, maxCalls int // at a time, to a near server and to a distant one
 }
 
 // Postgres is the dialect of PostgreSQL 12 and later.
@@ -41,7 +41,7 @@ var Postgres = &Dialect{
 	neighbors: `SELECT count(*) FROM pg_catalog.pg_tables WHERE schemaname = ? AND tablename <> ?`,
 	durability: `SELECT 'the table is unlogged' FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 		WHERE n.nspname = ? AND c.relname = ? AND c.relpersistence <> 'p'`,
-	calls: 2, batch: 64, parallel: 1,
+	calls: 2, maxCalls: 4,
 }
 
 // PostgresReadOnly is true in a session that cannot write.
@@ -72,7 +72,7 @@ var MySQL = &Dialect{
 	neighbors: `SELECT count(*) FROM information_schema.tables WHERE table_schema = ? AND table_name <> ?`,
 	durability: `SELECT CONCAT('the table has the engine ', engine, ', not InnoDB') FROM information_schema.tables
 		WHERE table_schema = ? AND table_name = ? AND engine <> 'InnoDB'`,
-	calls: 32, batch: 1, parallel: 4,
+	calls: 2, maxCalls: 8,
 }
 
 // SQLite is the dialect of SQLite 3.24 and later.
@@ -86,5 +86,5 @@ var SQLite = &Dialect{
 		FROM pragma_database_list, pragma_synchronous WHERE name = 'main'`,
 	readOnly:  "(SELECT query_only FROM pragma_query_only)",
 	neighbors: `SELECT count(*) FROM sqlite_master WHERE ? = 'main' AND type = 'table' AND name <> ?`,
-	calls:     1, batch: 64, parallel: 1,
+	calls:     1, maxCalls: 1,
 }

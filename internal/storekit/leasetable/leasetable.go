@@ -58,12 +58,19 @@ func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Sto
 		g.Fencing, g.Survives = driver.FencingVolatile, 0
 	}
 	t.opened.Store(true)
-	return &Store{table: t, Store: lease.New(t, lease.Config{
+	config := lease.Config{
 		Traits: driver.Traits{Guarantees: g, Slack: 5 * time.Millisecond, Calls: d.calls},
 		Prefix: o.Prefix, Location: strings.ToLower(t.name.schema + "." + t.name.table), // some servers ignore case
-		Resolution: d.resolution, Batch: d.batch, RenewBatch: renewBatch, Parallel: d.parallel,
-	})}, nil
+		Resolution: d.resolution, Batch: maxBatch, RenewBatch: maxBatch,
+	}
+	if !t.batches && d == MySQL { // the server lets concurrent commits share a flush
+		config.Traits.Calls, config.Batch, config.Parallel = 32, 1, 4
+	}
+	return &Store{table: t, Store: lease.New(t, config)}, nil
 }
+
+// MaxCalls returns how many calls may be under way when the round trip is long. Each needs a connection.
+func (s *Store) MaxCalls() int { return max(s.table.dialect.maxCalls, s.Traits().Calls) }
 
 func (t *table) open(ctx context.Context, name string) (err error) {
 	if t.name, err = parseTableName(name); err != nil {
@@ -90,6 +97,9 @@ func (t *table) open(ctx context.Context, name string) (err error) {
 		return err
 	}
 	if err := t.checkRights(ctx); err != nil {
+		return err
+	}
+	if t.batches, err = t.canBatch(ctx); err != nil {
 		return err
 	}
 	check := t.checkWritable

@@ -34,6 +34,7 @@ type table struct {
 	keyedByName    bool   // name is the primary key of MySQL's table
 	skipsLocked    bool   // MySQL has SKIP LOCKED
 	logsStatements bool   // MySQL's replicas run the text of each statement
+	batches        bool   // acquisitions and releases share statements
 	opened         atomic.Bool
 
 	locked         lockedRows

@@ -1,22 +1,23 @@
 package leasetable
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
-// The limits of a statement that renews several locks. They keep it below 999 parameters
+// The limits of a statement that updates several rows. They keep it below 999 parameters
 // and MySQL's smallest default of max_allowed_packet.
 const (
-	renewBatch       = 64
+	maxBatch         = 64
 	maxBatchedRecord = 16 << 10
 )
 
@@ -33,36 +34,34 @@ const durableCommit = " AND (current_setting('synchronous_commit') <> 'off' OR s
 
 // Write gives each version a random number, which neither a DELETE nor a restore brings back.
 func (t *table) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
-	var creates []lease.Change
-	var together, alone []rowUpdate
+	var creates, together, alone []rowUpdate
 	receipts := make([]lease.Receipt, len(changes))
+	renewals := !slices.ContainsFunc(changes, func(c lease.Change) bool { return !c.Renewal })
 	for i, c := range changes {
-		if c.Version == "" {
-			creates = append(creates, c)
-			continue
-		}
-		old, err := strconv.ParseInt(c.Version, 10, 64)
+		old, err := strconv.ParseInt(cmp.Or(c.Version, "0"), 10, 64)
 		if err != nil {
 			return nil, err
 		}
-		u := rowUpdate{Change: &changes[i], old: old, next: rand.Int64(), receipt: &receipts[i]}
-		if t.dialect == Postgres || c.Renewal && len(c.Data) <= maxBatchedRecord {
+		switch u := (rowUpdate{Change: &changes[i], old: old, next: rand.Int64(), receipt: &receipts[i]}); {
+		case c.Version == "":
+			creates = append(creates, u)
+		case t.dialect == Postgres || (renewals || t.batches) && len(c.Data) <= maxBatchedRecord:
 			together = append(together, u)
-		} else {
+		default:
 			alone = append(alone, u)
 		}
 	}
-	if err := t.insert(ctx, creates); err != nil {
-		return nil, err
-	}
-	var err error
+	err := t.create(ctx, creates)
 	switch {
+	case err != nil:
 	case len(together) < 2:
 		alone, together = append(alone, together...), nil
 	case t.dialect == Postgres:
 		err = t.updateBatch(ctx, together)
-	default:
+	case renewals:
 		err = t.renewTogether(ctx, together)
+	default:
+		err = t.updateTogether(ctx, together)
 	}
 	if err != nil {
 		return nil, err
@@ -96,15 +95,40 @@ func keysOf(updates []rowUpdate) []string {
 	return keys
 }
 
+// create inserts the rows in one statement. On MySQL another transaction may have locked the gap
+// where one of them belongs. That must not fail the others, so each then gets its own statement.
+func (t *table) create(ctx context.Context, creates []rowUpdate) error {
+	switch err := t.insert(ctx, creates); {
+	case !errors.Is(err, errRowLock):
+		return err
+	case len(creates) == 1:
+		creates[0].receipt.Err = err
+		return nil
+	}
+	var wg sync.WaitGroup
+	running := make(chan struct{}, t.dialect.maxCalls)
+	for _, u := range creates {
+		running <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-running }()
+			if err := t.insert(ctx, []rowUpdate{u}); !errors.Is(err, lease.ErrConflict) {
+				u.receipt.Err = err
+			}
+		})
+	}
+	wg.Wait()
+	return nil
+}
+
 // insert sorts its rows, so that two batches cannot deadlock.
-func (t *table) insert(ctx context.Context, creates []lease.Change) error {
+func (t *table) insert(ctx context.Context, creates []rowUpdate) error {
 	if len(creates) == 0 {
 		return nil
 	}
-	slices.SortFunc(creates, func(a, b lease.Change) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(creates, func(a, b rowUpdate) int { return strings.Compare(a.Key, b.Key) })
 	var args []any
 	for _, c := range creates {
-		args = append(args, c.Key, rand.Int64(), c.KeepUntil.Unix(), c.Data)
+		args = append(args, c.Key, c.next, c.KeepUntil.Unix(), c.Data)
 	}
 	statement := "INSERT INTO " + t.quoted + " (name, version, keep_until, record) VALUES " + list("(?, ?, ?, ?)", len(creates)) + " " + t.dialect.ifAbsent
 	if t.dialect == MySQL {
@@ -122,7 +146,7 @@ func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
 			return err
 		}
 	}
-	n, err := t.update(ctx, []rowUpdate{u}, "version = ?, keep_until = ?, record = ? WHERE name = ? AND version = ?", u.args())
+	n, err := t.update(ctx, []rowUpdate{u}, t.byName()+" SET version = ?, keep_until = ?, record = ? WHERE name = ? AND version = ?", u.args())
 	if errors.Is(err, errRowLock) {
 		t.locked.note(ctx, u, maxLockWait)
 		return nil
@@ -133,9 +157,9 @@ func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
 	return err
 }
 
-// update runs an UPDATE that has the given text after SET, unless the server is read-only.
+// update runs an UPDATE that has the given text after its first word, unless the server is read-only.
 func (t *table) update(ctx context.Context, updates []rowUpdate, clauses string, args []any) (int64, error) {
-	statement := "UPDATE " + t.byName() + " SET " + clauses
+	statement := "UPDATE " + clauses
 	if !t.logsStatements { // a replica would find the condition false, and skip the update
 		statement += " AND NOT " + t.readOnlyIf
 	}
@@ -169,62 +193,6 @@ func (t *table) checkUpdate(ctx context.Context, conn Conn, changed, repeated bo
 		}
 	case !changed && repeated && t.readOnlyIf != never && t.checks.allow(checkInterval):
 		return t.checkWritable(ctx, conn)
-	}
-	return nil
-}
-
-// skipLocked returns the updates whose rows nobody has locked. MySQL's UPDATE has no SKIP LOCKED.
-func (t *table) skipLocked(ctx context.Context, updates []rowUpdate) ([]rowUpdate, error) {
-	free, err := t.withoutLocked(ctx, keysOf(updates))
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(updates, func(u rowUpdate) bool {
-		skip := !slices.Contains(free, u.Key)
-		if skip {
-			t.locked.note(ctx, u, 0)
-		}
-		return skip
-	}), nil
-}
-
-// renewTogether renews several rows of MySQL or SQLite in one commit, since a disk may flush
-// only 100 times a second. MySQL's UPDATE does not say which rows it changed, so unless all
-// were it reads them. A row that was overwritten in between counts as a conflict.
-func (t *table) renewTogether(ctx context.Context, updates []rowUpdate) error {
-	updates, err := t.skipLocked(ctx, updates)
-	if len(updates) == 0 {
-		return err
-	}
-	next := rand.Int64()
-	var keepUntil, records, versions []any
-	for i := range updates {
-		u := &updates[i]
-		u.next = next
-		keepUntil = append(keepUntil, u.Key, u.KeepUntil.Unix())
-		records = append(records, u.Key, u.Data)
-		versions = append(versions, u.Key, u.old)
-	}
-	byName := "CASE name" + strings.Repeat(" WHEN ? THEN ?", len(updates)) + " END"
-	n, err := t.update(ctx, updates, fmt.Sprintf("version = ?, keep_until = %s, record = %[1]s WHERE (name = ? AND version = ?%s)",
-		byName, strings.Repeat(" OR name = ? AND version = ?", len(updates)-1)), slices.Concat([]any{next}, keepUntil, records, versions))
-	if err != nil || n == 0 {
-		return err
-	}
-	if n == int64(len(updates)) {
-		for _, u := range updates {
-			u.applied()
-		}
-		return nil
-	}
-	rows, err := t.Read(ctx, keysOf(updates))
-	if err != nil {
-		return unavailableAfterWrites(err)
-	}
-	for i, u := range updates {
-		if rows[i].Version == strconv.FormatInt(next, 10) {
-			u.applied()
-		}
 	}
 	return nil
 }
