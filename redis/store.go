@@ -50,6 +50,9 @@ func (s *store) Traits() driver.Traits {
 	return t
 }
 
+// MaxCalls lets calls to a distant server overlap, each on a connection of its own.
+func (*store) MaxCalls() int { return 16 }
+
 // Warnings implements [driver.Warner].
 func (s *store) Warnings() []string {
 	if warning := redisconn.HookWarning(s.client); warning != "" {

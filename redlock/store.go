@@ -51,6 +51,9 @@ func (s *store) Traits() driver.Traits {
 	}, Slack: 2 * time.Millisecond, Batch: maxBatch, Calls: 4, Prompt: true, SameName: true}
 }
 
+// MaxCalls lets calls to distant servers overlap, each on connections of its own.
+func (*store) MaxCalls() int { return 16 }
+
 // Do implements [driver.Store].
 func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 	if s.slots.Do(ctx, s, claims) {

@@ -28,3 +28,20 @@ func TestPeakRisesAtOnceAndDecays(t *testing.T) {
 		}
 	}
 }
+
+func TestMin_ForgetsOldSamples(t *testing.T) {
+	var e Estimator
+	e.Observe(1)
+	for range minWindow {
+		e.Observe(9)
+	}
+	if got := e.Min(); got != 1 {
+		t.Errorf("after one window: got %v, want 1ns", got)
+	}
+	for range minWindow {
+		e.Observe(9)
+	}
+	if got := e.Min(); got != 9 {
+		t.Errorf("after two windows: got %v, want 9ns", got)
+	}
+}

@@ -30,24 +30,27 @@ const (
 
 // lane has the queues and the calls of one server.
 type lane struct {
-	store   driver.Store
-	batches bool // a call may have several claims
-	limit   Limit
-	slow    time.Duration
-	orphan  func(owner any)
-	life    context.Context
-	workers *workerpool.Pool[*call]
-	most    int64        // how many callers may make their calls by themselves at a time
-	inline  atomic.Int64 // how many do so now
-	busy    atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
-	dones   sync.Pool    // channels for Do. Each lane has its own: one from a synctest bubble must stay in it
+	store    driver.Store
+	batches  bool // a call may have several claims
+	limit    Limit
+	maxCalls int // of a Pipelined store, or 0
+	slow     time.Duration
+	orphan   func(owner any)
+	life     context.Context
+	workers  *workerpool.Pool[*call]
+	most     int64        // how many callers may make their calls by themselves at a time
+	inline   atomic.Int64 // how many do so now
+	busy     atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
+	sent     atomic.Int64 // counts the requests that were queued
+	dones    sync.Pool    // channels for Do. Each lane has its own: one from a synctest bubble must stay in it
 
-	mu       sync.Mutex
-	waiting  backlog       // requests that wait for a call
-	inFlight []*call       // calls under way, without those that are stuck
-	watching bool          // a timer will look for stuck calls
-	rtt      rtt.Estimator // how long calls take until the store answers
-	bounds   []deadline    // Contexts of the latest calls
+	mu        sync.Mutex
+	waiting   backlog       // requests that wait for a call
+	inFlight  []*call       // calls under way, without those that are stuck
+	gathering int           // workers in gather; each begins calls when it is done
+	watching  bool          // a timer will look for stuck calls
+	rtt       rtt.Estimator // how long calls take until the store answers
+	bounds    []deadline    // Contexts of the latest calls
 }
 
 // deadline is a Context that calls share if they begin soon after each other: to make one
@@ -69,7 +72,10 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 	if t.Prompt {
 		b.most = int64(limit.Calls)
 	}
-	if limit.Calls == 1 {
+	if p, ok := store.(Pipelined); ok {
+		b.maxCalls = p.MaxCalls()
+	}
+	if limit.Calls == 1 && !t.Prompt { // a prompt store has a caller's own call beside that one
 		b.slow = soon
 	}
 	return b
@@ -80,7 +86,15 @@ func (b *lane) send(requests ...*Request) {
 	for _, r := range requests {
 		b.waiting.push(r)
 	}
-	b.dispatch()
+	b.sent.Add(int64(len(requests)))
+	switch {
+	case b.gathering > 0: // that worker sends them
+	case len(b.inFlight) >= b.limit.Calls && b.canPipeline():
+		b.gathering++ // a burst must not use up the calls with one request each
+		b.workers.Go(nil)
+	default:
+		b.dispatch()
+	}
 	b.mu.Unlock()
 }
 
@@ -157,7 +171,7 @@ func (b *lane) dispatch() {
 // hasCapacity reports whether another call may begin. b.mu is held.
 func (b *lane) hasCapacity() bool {
 	switch {
-	case len(b.inFlight) < b.limit.Calls:
+	case len(b.inFlight) < b.limit.Calls, b.canPipeline():
 		return true
 	case len(b.inFlight) >= b.limit.WithSlow:
 		return false
@@ -223,8 +237,11 @@ func (b *lane) bound(now time.Time, within time.Duration) (context.Context, time
 	return ctx, now.Add(within + within/4)
 }
 
-// work makes c, and then other calls as long as there are any.
+// work makes c, and then other calls as long as there are any. If c is nil, it gathers the first.
 func (b *lane) work(c *call) {
+	if c == nil {
+		c = b.gather(b.sent.Load() + int64(b.waiting.size[levelFull]))
+	}
 	for c != nil {
 		c.claims = slices.Grow(c.alone.claim[:0], len(c.requests))
 		now := driver.Now() // trust counts from here, so not after the call has begun
@@ -244,6 +261,10 @@ func (b *lane) next(c *call) *call {
 		b.rtt.Observe(time.Since(c.began))
 	}
 	b.waiting.completed(c.requests, c.began, c.ctx.Err() != nil)
+	gathers, allBack := len(c.requests) > 1 && !c.renews, b.sent.Load()+int64(len(c.requests))
+	if gathers {
+		b.gathering++
+	}
 	var orphans []any
 	completed := c.requests[:0]
 	for _, r := range c.requests {
@@ -265,18 +286,28 @@ func (b *lane) next(c *call) *call {
 	for _, o := range orphans {
 		b.orphan(o)
 	}
+	if gathers {
+		return b.gather(allBack)
+	}
 	if b.batches {
-		runtime.Gosched() // callers with an answer may have a claim for the next call
+		runtime.Gosched() // the caller may have a claim for the next call
 	}
 	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.gathering > 0 {
+		return nil
+	}
+	return b.nextCall()
+}
+
+// nextCall returns a call for this worker, or nil, and starts further ones. b.mu is held.
+func (b *lane) nextCall() *call {
 	if b.waiting.len() > 0 && b.hasCapacity() {
 		next := b.nextBatch()
 		b.dispatch()
-		b.mu.Unlock()
 		return next
 	}
 	b.busy.Store(len(b.inFlight) > 0)
-	b.mu.Unlock()
 	return nil
 }
 

@@ -1,0 +1,56 @@
+package batcher
+
+import (
+	"runtime"
+	"time"
+)
+
+// Pipelined is a store whose calls overlap on their way to a server. A request that waits for
+// a call to end pays for two round trips, so a distant server gets more than Limit.Calls at a time.
+type Pipelined interface {
+	// MaxCalls returns how many calls to one server may be under way when the round trip is long.
+	MaxCalls() int
+}
+
+const (
+	// callSpacing is the part of the round trip for which a Pipelined store gets Limit.Calls calls.
+	callSpacing = 500 * time.Microsecond
+	// idleYields is how often gather yields without a new request before it gives up.
+	idleYields = 32
+)
+
+// canPipeline reports whether a call may begin beyond Limit.Calls. The shortest recent call stands
+// for the network, since longer ones also waited at the server. The server never gets more claims
+// at a time than in Limit.Calls full batches, and one more batch. b.mu is held.
+func (b *lane) canPipeline() bool {
+	if len(b.inFlight) >= b.maxCalls || len(b.inFlight) >= b.limit.Calls*int(b.rtt.Min()/callSpacing) {
+		return false
+	}
+	claims := 0
+	for _, c := range b.inFlight {
+		claims += len(c.requests)
+	}
+	return claims < b.limit.Calls*b.waiting.size[levelFull]
+}
+
+// gather waits a moment for more requests, until b.sent reaches enough, and returns the next call or
+// nil. So the callers of a batch share a call again: otherwise each of the first to return would
+// take a call, and the rest would wait a round trip. It yields instead of sleeping, because a timer
+// takes a millisecond. The caller has raised b.gathering.
+func (b *lane) gather(enough int64) *call {
+	deadline := time.Now().Add(b.rtt.Min() / 4)
+	for seen, idle := b.sent.Load(), 0; idle < idleYields; idle++ {
+		runtime.Gosched()
+		sent := b.sent.Load()
+		if sent >= enough || time.Now().After(deadline) {
+			break
+		}
+		if sent != seen {
+			seen, idle = sent, 0
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.gathering--
+	return b.nextCall()
+}
