@@ -33,7 +33,7 @@ quick: ## the tests that need no server, and by name those that could not run
 lint: ## golangci-lint, built from the module in tools/, and builds for other systems
 	scripts/lint
 
-bench: ## the benchmarks, each as a ratio to the bare client
+bench: ## the benchmarks, each as a ratio to the bare client; RTT=20ms for another round trip than 1ms, RTT=0 for loopback
 	scripts/bench
 
 soak: ## random faults over processes that take locks: STORES="redis etcd+zookeeper" FOR=2m SEED=42

@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,7 @@ import (
 // The bare contestants do the least that the task needs with the plain client.
 var (
 	// bare is one SET NX PX and one script call. It cannot wait.
-	bare = contestant{name: "bare: SET NX PX and a script", open: func(_ context.Context, addr string, o options) (client, error) {
+	bare = contestant{name: "bare: SET NX PX and a script", endless: true, open: func(_ context.Context, addr string, o options) (client, error) {
 		return &bareClient{c: newGoRedis(addr, o), o: o}, nil
 	}}
 	// baton is a list with one element, which BLPOP takes and LPUSH gives back. It
@@ -23,15 +24,17 @@ var (
 	baton = contestant{name: "bare: a baton, no lock", open: func(_ context.Context, addr string, o options) (client, error) {
 		return &batonClient{c: newGoRedis(addr, o)}, nil
 	}}
-	// bareBatched renews all that it holds in one pipeline.
-	bareBatched = contestant{name: "bare: one pipeline", open: func(_ context.Context, addr string, o options) (client, error) {
+	// bareBatched renews what it holds with one script call for every 250 locks.
+	bareBatched = contestant{name: "bare: a script for many", open: func(_ context.Context, addr string, o options) (client, error) {
 		return newBatchedClient(newGoRedis(addr, o), o.ttl), nil
 	}}
 )
 
 var (
 	compareAndDelete = goredis.NewScript(`if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0`)
-	compareAndExpire = goredis.NewScript(`if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) end return 0`)
+	compareAndExpire = goredis.NewScript(`for i, key in ipairs(KEYS) do
+		if redis.call('GET', key) == ARGV[i+1] then redis.call('PEXPIRE', key, ARGV[1]) end
+	end return 0`)
 )
 
 type bareClient struct {
@@ -119,14 +122,16 @@ func (b *batchedClient) acquire(ctx context.Context, name string) (hold, error) 
 }
 
 func (b *batchedClient) renew() {
-	ctx := context.Background()
-	p := b.c.Pipeline()
 	b.mu.Lock()
-	for _, h := range b.held {
-		compareAndExpire.Eval(ctx, p, []string{h.name}, h.id, b.o.ttl.Milliseconds())
-	}
+	held := b.held
 	b.mu.Unlock()
-	p.Exec(ctx)
+	for some := range slices.Chunk(held, 250) {
+		keys, args := make([]string, 0, len(some)), []any{b.o.ttl.Milliseconds()}
+		for _, h := range some {
+			keys, args = append(keys, h.name), append(args, h.id)
+		}
+		compareAndExpire.Run(context.Background(), b.c, keys, args...)
+	}
 }
 
 func (b *batchedClient) close() error {

@@ -35,18 +35,24 @@ func BenchmarkContended(b *testing.B) { contend(b, contendedTable, server(b), 8)
 func BenchmarkCrowd(b *testing.B) { contend(b, crowdTable, server(b), 32) }
 
 func contend(b *testing.B, t *table, addr string, clients int) {
-	slice := max(300*time.Millisecond, 100*t.hold)
-	entries := enter(b, addr, t.rows, clients, t.counts())
-	for _, e := range entries {
-		e.prepare(b, "contended:"+e.name)
-	}
-	inTurns(b, t, entries, func(ctx context.Context, e *entry) ([]float64, error) {
+	atEachRTT(b, t, addr, func(b *testing.B, r *result, addr string) { contendAt(b, r, addr, clients) })
+}
+
+func contendAt(b *testing.B, r *result, addr string, clients int) {
+	slice := r.turn(max(300*time.Millisecond, 100*r.hold))
+	entries := enter(b, r, addr, clients, 1)
+	warmUp(b, r, entries, func(ctx context.Context, e *entry) error {
+		e.prepare(b)
+		_, err := e.scramble(ctx, 1, r.hold) // once each
+		return err
+	})
+	inTurns(b, r, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		before := e.wire.requests.Load()
-		s, err := e.scramble(ctx, slice, t.hold)
+		s, err := e.scramble(ctx, slice, r.hold)
 		requests := e.wire.requests.Load() - before
 		longest := micros(s.longest) / 1e3
 		values := []float64{s.total / s.took.Seconds(), longest, longest, s.jain(clients)}
-		if t.counts() {
+		if r.counts() {
 			values = append(values, float64(requests)/s.total)
 		}
 		return values, err
@@ -69,7 +75,7 @@ func (s scramble) jain(clients int) float64 {
 }
 
 func (e *entry) scramble(ctx context.Context, slice, holdFor time.Duration) (scramble, error) {
-	ctx, cancel := context.WithTimeout(ctx, slice+giveUpAfter)
+	ctx, cancel := context.WithTimeout(ctx, slice+giveUpAfter+100*e.rtt)
 	defer cancel()
 	var (
 		mu  sync.Mutex
@@ -85,7 +91,7 @@ func (e *entry) scramble(ctx context.Context, slice, holdFor time.Duration) (scr
 			var err error
 			for began := start; began.Sub(start) < slice; began = time.Now() {
 				var h hold
-				h, err = c.acquire(ctx, "contended:"+e.name)
+				h, err = c.acquire(ctx, e.lock)
 				longest = max(longest, time.Since(began))
 				if err == nil {
 					time.Sleep(holdFor)

@@ -24,7 +24,9 @@ type contestant struct {
 	name string // in the tables
 	open func(ctx context.Context, addr string, o options) (client, error)
 
-	endless bool // the Contexts that it is given cannot end
+	// endless gives it Contexts that cannot end, unless it waits for a lock. Bare clients get
+	// them, because pgx and gRPC spend time on any other.
+	endless bool
 
 	// once, if not nil, is what it does in place of a hand-off.
 	once func(ctx context.Context, e *entry, from int) (time.Duration, error)
@@ -32,9 +34,11 @@ type contestant struct {
 
 // options are what a benchmark asks of a client.
 type options struct {
-	ttl   time.Duration
-	renew bool                                            // held locks are renewed
-	dial  func(context.Context, string) (net.Conn, error) // nil: the client's own way
+	ttl     time.Duration
+	rtt     time.Duration
+	callers int                                             // goroutines that use it at once
+	renew   bool                                            // held locks are renewed
+	dial    func(context.Context, string) (net.Conn, error) // nil: the client's own way
 }
 
 // client is one user of the store, with connections of its own.
@@ -81,8 +85,16 @@ var (
 	}}
 )
 
+// poolSize lets no caller wait for a connection. 0 is go-redis' default.
+func (o options) poolSize() int {
+	if o.callers <= 1 {
+		return 0
+	}
+	return 2 * o.callers // Redlock's callers leave their slowest requests behind
+}
+
 func newGoRedis(addr string, o options) *goredis.Client {
-	opts := &goredis.Options{Addr: addr}
+	opts := &goredis.Options{Addr: addr, PoolSize: o.poolSize()}
 	if o.dial != nil {
 		opts.Dialer = func(ctx context.Context, _, addr string) (net.Conn, error) { return o.dial(ctx, addr) }
 	}
@@ -95,7 +107,7 @@ type interlockClient struct {
 }
 
 func openInterlock(ctx context.Context, addr string, o options) (client, error) {
-	c := newGoRedis(addr, o)
+	c := newGoRedis(addr, options{dial: o.dial})                  // the default pool
 	l, err := redis.New(ctx, c, redis.Options{}, lock.TTL(o.ttl)) // it renews in any case
 	return interlockClient{l, c}, err
 }

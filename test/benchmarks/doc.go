@@ -5,6 +5,10 @@
 // server, and reports medians over the rounds: on a machine that others use too,
 // a ratio within one round means something where a time does not.
 //
-//	go test -run='^$' -bench=. -benchtime=7x           # seven rounds
-//	go test -run='^$' -bench=. -benchtime=7x -update   # and write docs/speed.md
+// A proxy before each server adds a round-trip time, by default 1 ms.
+//
+//	go test -run='^$' -bench=. -benchtime=7x             # seven rounds
+//	go test -run='^$' -bench=Etcd -benchtime=7x -rtt=0   # one store, on loopback
+//
+// With -update they write docs/speed.md, which has the command.
 package benchmarks

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,10 +18,10 @@ import (
 )
 
 var (
-	// etcdBare is a transaction that makes a key under a lease, and one that
-	// deletes it. It cannot wait.
-	etcdBare   = contestant{name: "bare: two transactions", open: openEtcdBare}
-	etcdDelete = contestant{name: "bare: a delete", open: openEtcdBare, once: deleteOnce}
+	// etcdBare is a transaction that makes a key under a lease, and a
+	// delete. It cannot wait.
+	etcdBare   = contestant{name: "bare: a transaction and a delete", open: openEtcdBare, endless: true}
+	etcdDelete = contestant{name: "bare: a delete", open: openEtcdBare, endless: true, once: deleteOnce}
 	etcdOurs   = contestant{name: interlock.name, open: func(ctx context.Context, addr string, o options) (client, error) {
 		c, err := newEtcd(addr)
 		if err != nil {
@@ -80,7 +78,7 @@ func etcdServer(b *testing.B) string {
 }
 
 func BenchmarkEtcdPair(b *testing.B) {
-	pair(b, etcdPairTable, etcdServer(b), 64, 100*time.Millisecond)
+	pair(b, etcdPairTable, etcdServer(b), 100*time.Millisecond)
 }
 func BenchmarkEtcdCallers(b *testing.B)   { callers(b, etcdCallersTable, etcdServer(b), 32, long) }
 func BenchmarkEtcdCrowd(b *testing.B)     { callers(b, etcdCrowdTable, etcdServer(b), 128, long) }
@@ -122,13 +120,11 @@ func (c mutexClient) close() error { return errors.Join(c.s.Close(), c.c.Close()
 type etcdBareClient struct {
 	c     *clientv3.Client
 	lease clientv3.LeaseID
-	last  atomic.Int64
 }
 
 type etcdBareHold struct {
 	c   *clientv3.Client
 	key string
-	rev int64
 }
 
 func openEtcdBare(ctx context.Context, addr string, o options) (client, error) {
@@ -145,21 +141,19 @@ func openEtcdBare(ctx context.Context, addr string, o options) (client, error) {
 
 func (c *etcdBareClient) acquire(ctx context.Context, name string) (hold, error) {
 	key := "bare/" + name
-	id := strconv.FormatInt(c.last.Add(1), 10)
 	res, err := c.c.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
-		Then(clientv3.OpPut(key, id, clientv3.WithLease(c.lease))).Commit()
+		Then(clientv3.OpPut(key, "", clientv3.WithLease(c.lease))).Commit()
 	if err == nil && !res.Succeeded {
 		err = fmt.Errorf("%s is held", name)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &etcdBareHold{c.c, key, res.Header.Revision}, nil
+	return &etcdBareHold{c.c, key}, nil
 }
 
 func (h *etcdBareHold) Release(ctx context.Context) error {
-	_, err := h.c.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.rev)).
-		Then(clientv3.OpDelete(h.key)).Commit()
+	_, err := h.c.Delete(ctx, h.key)
 	return err
 }
 
@@ -170,11 +164,11 @@ func (c *etcdBareClient) close() error {
 
 // deleteOnce is the time of a Release alone, after a rest.
 func deleteOnce(ctx context.Context, e *entry, from int) (time.Duration, error) {
-	h, err := e.clients[from].acquire(ctx, "hand-off:"+e.name)
+	h, err := e.clients[from].acquire(ctx, e.lock)
 	if err != nil {
 		return 0, err
 	}
-	rest()
+	e.rest()
 	began := time.Now()
 	err = h.Release(ctx)
 	return time.Since(began), err

@@ -34,7 +34,7 @@ func (c etcdQueueClient) acquire(ctx context.Context, _ string) (hold, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &etcdBareHold{c.c, key, res.Header.Revision}
+	h := &etcdBareHold{c.c, key}
 	before := res.Responses[0].GetResponseRange().Kvs
 	for len(before) > 0 {
 		select {
@@ -45,7 +45,7 @@ func (c etcdQueueClient) acquire(ctx context.Context, _ string) (hold, error) {
 				return nil, errors.New("the watch has ended")
 			}
 			for _, e := range batch.Events {
-				if e.Kv.ModRevision > h.rev && string(e.Kv.Key) == string(before[0].Key) {
+				if e.Kv.ModRevision > res.Header.Revision && string(e.Kv.Key) == string(before[0].Key) {
 					_, err := c.c.Get(ctx, key)
 					return h, err
 				}

@@ -10,7 +10,7 @@ import (
 // ping is a round trip and nothing else, by which hand-offs are measured.
 var ping = contestant{name: "bare: a round trip (PING)", open: func(_ context.Context, addr string, o options) (client, error) {
 	return &bareClient{c: newGoRedis(addr, o), o: o}, nil
-}, once: pingOnce}
+}, endless: true, once: pingOnce}
 
 var handOffTable = &table{
 	name: "HandOff",
@@ -25,20 +25,22 @@ var handOffTable = &table{
 // Acquire in the one other client, which waits.
 func BenchmarkHandOff(b *testing.B) { handOff(b, handOffTable, server(b)) }
 
-func handOff(b *testing.B, t *table, addr string) {
-	const perRound = 5
-	entries := enter(b, addr, t.rows, 2, false)
+func handOff(b *testing.B, t *table, addr string) { atEachRTT(b, t, addr, handOffAt) }
+
+func handOffAt(b *testing.B, r *result, addr string) {
+	perRound := sized(5, 1)
+	entries := enter(b, r, addr, 2, 1)
 	for _, e := range entries {
-		e.prepare(b, "hand-off:"+e.name)
+		e.prepare(b)
 	}
-	inTurns(b, t, entries, func(ctx context.Context, e *entry) ([]float64, error) {
+	inTurns(b, r, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		once := handOver
 		if e.once != nil {
 			once = e.once
 		}
 		took := make([]float64, perRound)
 		for i := range took {
-			d, err := once(ctx, e, i%2)
+			d, err := once(e.context(ctx), e, i%2)
 			if err != nil {
 				return nil, err
 			}
@@ -51,7 +53,7 @@ func handOff(b *testing.B, t *table, addr string) {
 // pingOnce comes after a rest, as the hand-off does: a connection and a machine
 // that have just been used are faster.
 func pingOnce(ctx context.Context, e *entry, from int) (time.Duration, error) {
-	rest()
+	e.rest()
 	c := e.clients[from].(*bareClient).c //nolint:forcetypeassert // ping's
 	began := time.Now()
 	err := c.Ping(ctx).Err()
@@ -60,25 +62,24 @@ func pingOnce(ctx context.Context, e *entry, from int) (time.Duration, error) {
 
 // rest is long enough for the other client to have queued, and lets those that
 // poll be anywhere in their pause.
-func rest() { time.Sleep(2*pollEvery + rand.N(pollEvery)) }
+func (e *entry) rest() { time.Sleep(2*pollEvery + 8*e.rtt + rand.N(pollEvery+e.rtt)) }
 
 func handOver(ctx context.Context, e *entry, from int) (time.Duration, error) {
-	name := "hand-off:" + e.name
 	type got struct {
 		hold hold
 		at   time.Time
 		err  error
 	}
-	h, err := e.clients[from].acquire(ctx, name)
+	h, err := e.clients[from].acquire(ctx, e.lock)
 	if err != nil {
 		return 0, err
 	}
 	waiter := make(chan got, 1)
 	go func() {
-		next, err := e.clients[1-from].acquire(ctx, name)
+		next, err := e.clients[1-from].acquire(ctx, e.lock)
 		waiter <- got{next, time.Now(), err}
 	}()
-	rest()
+	e.rest()
 	began := time.Now()
 	if err := h.Release(ctx); err != nil {
 		return 0, err

@@ -21,19 +21,18 @@ var heldTable = &table{
 
 // BenchmarkHeld is 2,000 locks of one client that renew themselves: what they
 // cost this process, and what is sent for them in each third of a TTL. Requests
-// that are written together are one flight.
+// that are written together are one flight. None of that depends on the round trip, and
+// a proxy would add to the memory, so it runs on loopback.
 func BenchmarkHeld(b *testing.B) {
-	const (
-		locks = 2000
-		ttl   = 5 * time.Second
-	)
+	const ttl = 5 * time.Second
+	locks, period := sized(2000, 20), sized(ttl/3, 0)
 	addr := server(b)
 	names := manyNames("held", locks)
 	var entries []*entry
 	for _, row := range heldTable.rows {
 		entries = append(entries, &entry{contestant: row})
 	}
-	inTurns(b, heldTable, entries, func(ctx context.Context, e *entry) ([]float64, error) {
+	inTurns(b, &result{table: heldTable, rtt: loopback, rows: heldTable.rows}, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		c, err := e.open(ctx, addr, options{ttl: ttl, renew: true, dial: e.wire.dial})
 		if err != nil {
 			return nil, err
@@ -58,13 +57,13 @@ func BenchmarkHeld(b *testing.B) {
 		}
 		after := settled()
 		goroutines = runtime.NumGoroutine() - goroutines
-		time.Sleep(ttl / 3) // the first renewals
+		time.Sleep(period) // the first renewals
 		requests, writes := e.wire.requests.Load(), e.wire.writes.Load()
-		time.Sleep(ttl / 3)
+		time.Sleep(period)
 		values := []float64{
-			float64(goroutines) / locks,
-			float64(after.HeapAlloc-before.HeapAlloc) / 1024 / locks,
-			float64(after.StackInuse-before.StackInuse) / 1024 / locks,
+			float64(goroutines) / float64(locks),
+			float64(after.HeapAlloc-before.HeapAlloc) / 1024 / float64(locks),
+			float64(after.StackInuse-before.StackInuse) / 1024 / float64(locks),
 			float64(e.wire.requests.Load() - requests),
 			float64(e.wire.writes.Load() - writes),
 		}

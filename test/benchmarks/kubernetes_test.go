@@ -4,21 +4,25 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/go-logr/logr"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordination "k8s.io/client-go/kubernetes/typed/coordination/v1"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/kubernetes"
 	"github.com/interlock-go/lock/leader"
+	"github.com/interlock-go/lock/test/catalog"
+	"github.com/interlock-go/lock/test/latency"
 )
 
 // campaign calls lead once it is the leader, and steps down when ctx ends.
@@ -35,38 +39,54 @@ var (
 )
 
 // BenchmarkKubernetesLeader measures from a leader's clean stop until its follower leads.
+// A round is 15 elections, which overlap because each takes seconds.
 func BenchmarkKubernetesLeader(b *testing.B) {
-	k := testserver.NeedKubernetes(b)
-	k.Deploy(b, "../../docs/backends/kubernetes.md")
-	config, err := clientcmd.BuildConfigFromFlags("", k.Kubeconfig(b, testserver.KubeApp))
+	d := catalog.Named("kubernetes").Deploy(b, catalog.Options{Route: latency.Route(b, chosenRTT)})
+	config, err := clientcmd.BuildConfigFromFlags("", d.Admin.(*catalog.Kubernetes).AppConfig)
 	expect.OK(b, err)
-	inTurns(b, kubeLeaderTable, []*entry{{contestant: kubeElector}, {contestant: interlock}}, func(ctx context.Context, e *entry) ([]float64, error) {
-		name := "leader-" + time.Now().Format("150405.000000")
-		ctx, stopAll := context.WithCancel(ctx)
-		leads, ended := make(chan time.Time, 2), make(chan error, 2)
-		start := func(ctx context.Context) {
-			client := coordination.NewForConfigOrDie(config)
-			go func() { ended <- campaigns[e.name](ctx, client, name, func() { leads <- time.Now() }) }()
+	r := &result{table: kubeLeaderTable, rtt: chosenRTT, rows: kubeLeaderTable.rows}
+	inTurns(b, r, []*entry{{contestant: kubeElector}, {contestant: interlock}}, func(ctx context.Context, e *entry) ([]float64, error) {
+		elections := sized(15, 1)
+		millis, errs := make([]float64, elections), make([]error, elections)
+		var all sync.WaitGroup
+		for i := range elections {
+			all.Go(func() {
+				var took time.Duration
+				took, errs[i] = changeLeader(ctx, config, campaigns[e.name])
+				millis[i] = micros(took) / 1000
+			})
 		}
-		next := func() time.Time {
-			select {
-			case at := <-leads:
-				return at
-			case <-ctx.Done():
-				return time.Time{}
-			}
-		}
-		first, stopFirst := context.WithCancel(ctx)
-		start(first)
-		next()
-		start(ctx)
-		time.Sleep(500*time.Millisecond + backoff.Jitter(2*time.Second)) // at any phase of the follower's polling
-		stopped := time.Now()
-		stopFirst()
-		took, timeout := next().Sub(stopped), ctx.Err()
-		stopAll()
-		return []float64{micros(took) / 1000}, errors.Join(timeout, <-ended, <-ended)
+		all.Wait()
+		return []float64{median(millis)}, errors.Join(errs...)
 	})
+}
+
+func changeLeader(ctx context.Context, config *rest.Config, run campaign) (time.Duration, error) {
+	name := "leader-" + strings.ToLower(rand.Text())
+	ctx, stopAll := context.WithCancel(ctx)
+	leads, ended := make(chan time.Time, 2), make(chan error, 2)
+	start := func(ctx context.Context) {
+		client := coordination.NewForConfigOrDie(config)
+		go func() { ended <- run(ctx, client, name, func() { leads <- time.Now() }) }()
+	}
+	next := func() time.Time {
+		select {
+		case at := <-leads:
+			return at
+		case <-ctx.Done():
+			return time.Time{}
+		}
+	}
+	first, stopFirst := context.WithCancel(ctx)
+	start(first)
+	next()
+	start(ctx)
+	time.Sleep(500*time.Millisecond + sized(backoff.Jitter(2*time.Second), 0)) // at any phase of the follower's polling
+	stopped := time.Now()
+	stopFirst()
+	took, timeout := next().Sub(stopped), ctx.Err()
+	stopAll()
+	return took, errors.Join(timeout, <-ended, <-ended)
 }
 
 func campaignOurs(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error {

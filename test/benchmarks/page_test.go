@@ -1,19 +1,22 @@
 package benchmarks
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 var update = flag.Bool("update", false, "write what the benchmarks measure into "+page)
 
 const page = "../../docs/speed.md"
 
-// section is one store's table in the page.
+// section is one store's table in the page, at the round-trip time near.
 type section struct {
 	heading   string
 	libraries []string // each stands for the first contestant whose name starts with it
@@ -52,6 +55,7 @@ var sections = []section{
 		{"Latency, one server paused, µs", redlockHanging, "p50 µs"},
 		{"32 callers, locks/s", redlockCallers, "pairs/s"},
 		{"128 callers, locks/s", redlockMany, "pairs/s"},
+		{"Hand-off, µs", redlockHandOff, "p50 µs"},
 		{"Contended, locks/s", redlockHold, "acquisitions/s"},
 		{"Contended, longest wait, ms", redlockHold, "longest wait ms"},
 		{"Contended, fairness", redlockHold, "Jain's index"},
@@ -101,20 +105,37 @@ var sections = []section{
 		{"Latency, µs", sqlPairTable, "p50 µs"},
 		{"Allocations", sqlPairTable, "allocations"},
 		{"32 callers, locks/s", sqlCallersTable, "pairs/s"},
+		{"Hand-off, µs", sqlHandOffTable, "p50 µs"},
+		{"Contended, locks/s", sqlHoldTable, "acquisitions/s"},
+		{"Contended, longest wait, ms", sqlHoldTable, "longest wait ms"},
+		{"Contended, fairness", sqlHoldTable, "Jain's index"},
 	}},
 	{"Kubernetes", []string{"interlock", "client-go"}, []pageRow{
 		{"Next leader, ms", kubeLeaderTable, "p50 ms"},
 	}},
 }
 
+func onPage(t *table) bool {
+	return slices.ContainsFunc(sections, func(s section) bool {
+		return slices.ContainsFunc(s.rows, func(r pageRow) bool { return r.table == t })
+	})
+}
+
 func (r pageRow) index() int {
 	return slices.IndexFunc(r.table.columns, func(c column) bool { return c.title == r.column })
 }
 
-func (r pageRow) markdown(libraries []string) string {
-	t, i := r.table, r.index()
-	cells := []string{r.label}
-	for _, library := range libraries {
+// cells returns the row's label, and a cell for each library.
+func (r pageRow) cells(all results, libraries []string) []string {
+	cells := append([]string{r.label}, make([]string, len(libraries))...)
+	t, i := all.find(r.table, near), r.index()
+	if r.table == heldTable {
+		t = all.find(r.table, loopback)
+	}
+	if t == nil {
+		return cells
+	}
+	for column, library := range libraries {
 		cell := "–"
 		if n := slices.IndexFunc(t.rows, func(c contestant) bool { return strings.HasPrefix(c.name, library) }); n >= 0 {
 			cell = t.cell(t.rows[n].name, i)
@@ -122,29 +143,51 @@ func (r pageRow) markdown(libraries []string) string {
 		if library == interlock.name && i+1 < len(t.columns) && t.columns[i+1].of != "" {
 			cell += " (" + t.cell(library, i+1) + "×)"
 		}
-		cells = append(cells, cell)
+		cells[1+column] = cell
 	}
-	return "| " + strings.Join(cells, " | ") + " |"
+	return cells
 }
 
-// updatePage replaces the rows that were measured. It fails unless the page has exactly the
-// rows of sections.
-func updatePage(text string) (string, error) {
-	lines := strings.Split(text, "\n")
+// pageTable is the table under a heading. A row starts with its label, and a cell is empty if
+// it was not measured.
+type pageTable struct {
+	heading string
+	columns []string
+	rows    [][]string
+}
+
+func pageTables(all results) []pageTable {
+	tables := summary(all)
 	for _, s := range sections {
-		rest := lines[slices.Index(lines, "## "+s.heading)+1:]
-		header := slices.Index(rest, "| | "+strings.Join(s.libraries, " | ")+" |")
-		if header < 0 || slices.Index(rest[header:], "") != 2+len(s.rows) {
-			return "", fmt.Errorf("%s, %s: want %d rows with the columns %q", page, s.heading, len(s.rows), s.libraries)
+		t := pageTable{heading: s.heading, columns: s.libraries}
+		for _, r := range s.rows {
+			t.rows = append(t.rows, r.cells(all, s.libraries))
+		}
+		tables = append(tables, t)
+	}
+	return tables
+}
+
+// updatePage replaces the cells that were measured. It fails unless the page has exactly the
+// rows and columns of tables.
+func updatePage(text string, tables []pageTable) (string, error) {
+	lines := strings.Split(text, "\n")
+	for _, t := range tables {
+		rest := lines[slices.Index(lines, "## "+t.heading)+1:]
+		header := slices.Index(rest, "| | "+strings.Join(t.columns, " | ")+" |")
+		if header < 0 || slices.Index(rest[header:], "") != 2+len(t.rows) {
+			return "", fmt.Errorf("%s, %s: want %d rows with the columns %q", page, t.heading, len(t.rows), t.columns)
 		}
 		rows := rest[header+2:]
-		for i, r := range s.rows {
-			if !strings.HasPrefix(rows[i], "| "+r.label+" |") || r.index() < 0 {
-				return "", fmt.Errorf("%s, %s: row %d must be %q, from the column %q", page, s.heading, i+1, r.label, r.column)
+		for i, row := range t.rows {
+			cells := strings.Split(strings.Trim(rows[i], "| "), " | ")
+			if cells[0] != row[0] || len(cells) != len(row) {
+				return "", fmt.Errorf("%s, %s: row %d must be %q, with %d cells", page, t.heading, i+1, row[0], len(row))
 			}
-			if r.table.samples != nil {
-				rows[i] = r.markdown(s.libraries)
+			for column, cell := range row {
+				cells[column] = cmp.Or(cell, cells[column])
 			}
+			rows[i] = "| " + strings.Join(cells, " | ") + " |"
 		}
 	}
 	return strings.Join(lines, "\n"), nil
@@ -155,42 +198,62 @@ func writePage() error {
 	if err != nil {
 		return err
 	}
-	text, err := updatePage(string(old))
+	text, err := updatePage(string(old), pageTables(measured))
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(page, []byte(text), 0o666)
 }
 
-// TestPage checks the page's rows and columns, and that it shows every benchmark.
+// TestPage checks the page's rows and columns.
 func TestPage(t *testing.T) {
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := updatePage(string(text)); err != nil {
+	if _, err := updatePage(string(text), pageTables(nil)); err != nil {
 		t.Error(err)
 	}
-	shown := map[*table]bool{}
 	for _, s := range sections {
 		for _, r := range s.rows {
-			shown[r.table] = true
-		}
-	}
-	for _, table := range tables {
-		if !shown[table] {
-			t.Errorf("%s has no row for %s", page, table.name)
+			if r.index() < 0 {
+				t.Errorf("%s has no column %q", r.table.name, r.column)
+			}
 		}
 	}
 }
 
 func TestPageRow(t *testing.T) {
-	result := &table{columns: callersColumns(bare), rows: []contestant{bare, interlock, redsyncPeer}}
-	result.add(bare.name, 100)
-	result.add(interlock.name, 150)
-	result.skip(redsyncPeer.name)
-	got := pageRow{"Rate", result, "pairs/s"}.markdown(sections[0].libraries)
-	if want := "| Rate | 150 (1.50×) | 100 | – | failed | – |"; got != want {
-		t.Errorf("got %s, want %s", got, want)
+	rates := &table{columns: callersColumns(bare), rows: []contestant{bare, interlock, redsyncPeer}}
+	r := &result{table: rates, rtt: near, rows: rates.rows}
+	r.add(bare.name, 100)
+	r.add(interlock.name, 150)
+	r.skip(redsyncPeer.name)
+	got := pageRow{"Rate", rates, "pairs/s"}.cells(results{r}, sections[0].libraries)
+	if want := []string{"Rate", "150 (1.50×)", "100", "–", "failed", "–"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestUpdatePage_ChangesOnlyMeasuredCells(t *testing.T) {
+	r := &result{table: callersTable, rtt: far}
+	r.add(bare.name, 800)
+	r.add(interlock.name, 8)
+	old, err := os.ReadFile(page)
+	expect.OK(t, err)
+	text, err := updatePage(string(old), pageTables(results{r}))
+	expect.OK(t, err)
+	before := strings.Split(string(old), "\n")
+	var changed []string
+	for i, line := range strings.Split(text, "\n") {
+		was := strings.Split(before[i], " | ")
+		for column, cell := range strings.Split(line, " | ") {
+			if cell != was[column] {
+				changed = append(changed, cell)
+			}
+		}
+	}
+	if want := []string{"0.01", "200.0 (2.0)"}; !slices.Equal(changed, want) {
+		t.Errorf("changed cells are %q, want %q", changed, want)
 	}
 }

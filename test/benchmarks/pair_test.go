@@ -24,33 +24,31 @@ var pairTable = &table{
 
 // BenchmarkPair is Acquire and Release by one caller, of a name that nobody else
 // wants; each time another name.
-func BenchmarkPair(b *testing.B) { pair(b, pairTable, server(b), 1024, pairSlice) }
+func BenchmarkPair(b *testing.B) { pair(b, pairTable, server(b), pairSlice) }
 
 const pairSlice = 30 * time.Millisecond
 
-// pair is the benchmark on the store at addr, with so many names, and turns of
-// slice.
-func pair(b *testing.B, t *table, addr string, n int, slice time.Duration) {
-	pairThen(b, t, addr, n, slice, func() {})
+// pair is the benchmark on the store at addr, with turns of slice.
+func pair(b *testing.B, t *table, addr string, slice time.Duration) {
+	atEachRTT(b, t, addr, func(b *testing.B, r *result, addr string) { pairThen(b, r, addr, slice, func() {}) })
 }
 
-// pairThen calls then when every contestant has had a lock once.
-func pairThen(b *testing.B, t *table, addr string, n int, slice time.Duration, then func()) {
-	entries := enter(b, addr, t.rows, 1, false)
-	for _, e := range entries {
-		if err := e.pair(context.Background(), "first"); err != nil {
-			b.Fatalf("%s: %v", e.name, err)
-		}
-	}
-	then()
-	names := manyNames("pair", n)
-	took := make([]time.Duration, 0, 1<<16)
-	inTurns(b, t, entries, func(ctx context.Context, e *entry) ([]float64, error) {
-		for _, n := range names[:min(n, 32)] { // connections, scripts, caches
-			if err := e.pair(ctx, n); err != nil {
-				return nil, err
+// pairThen calls then when every contestant has had each lock once.
+func pairThen(b *testing.B, r *result, addr string, slice time.Duration, then func()) {
+	entries := enter(b, r, addr, 1, 1)
+	names := manyNames("pair", *ring)
+	warmUp(b, r, entries, func(ctx context.Context, e *entry) error {
+		for _, name := range names {
+			if err := e.pair(ctx, name); err != nil {
+				return err
 			}
 		}
+		return nil
+	})
+	then()
+	slice = r.turn(slice)
+	took := make([]time.Duration, 0, 1<<16)
+	inTurns(b, r, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		took = took[:0]
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -95,36 +93,50 @@ const (
 	long  = 300 * time.Millisecond
 )
 
-var ring = flag.Int("ring", 16, "how many names each of many callers uses in turn")
+var ring = flag.Int("ring", 16, "how many names each caller uses in turn")
 
 // callers lets each contestant have n callers for a slice of each round.
 func callers(b *testing.B, t *table, addr string, n int, slice time.Duration) {
-	entries := enter(b, addr, t.rows, 1, false)
-	names := manyNames("callers", n**ring)
-	inTurns(b, t, entries, func(ctx context.Context, e *entry) ([]float64, error) {
-		var (
-			pairs  atomic.Int64
-			failed atomic.Pointer[error]
-			all    sync.WaitGroup
-		)
-		began := time.Now()
-		for own := range slices.Chunk(names, *ring) {
-			all.Go(func() {
-				for i := 0; time.Since(began) < slice; i++ {
-					if err := e.pair(ctx, own[i%len(own)]); err != nil {
-						failed.Store(&err)
-						return
-					}
-					pairs.Add(1)
-				}
-			})
-		}
-		all.Wait()
-		if err := failed.Load(); err != nil {
-			return nil, *err
-		}
-		return []float64{float64(pairs.Load()) / time.Since(began).Seconds()}, nil
+	each := sized(*ring, 1)
+	names := slices.Collect(slices.Chunk(manyNames("callers", n*each), each))
+	atEachRTT(b, t, addr, func(b *testing.B, r *result, addr string) {
+		entries := enter(b, r, addr, 1, n)
+		warmUp(b, r, entries, func(ctx context.Context, e *entry) error {
+			_, err := e.callAtOnce(ctx, names, func(done int) bool { return done < each })
+			return err
+		})
+		turn := r.turn(slice)
+		inTurns(b, r, entries, func(ctx context.Context, e *entry) ([]float64, error) {
+			began := time.Now()
+			pairs, err := e.callAtOnce(ctx, names, func(done int) bool { return done == 0 || time.Since(began) < turn })
+			return []float64{float64(pairs) / time.Since(began).Seconds()}, err
+		})
 	})
+}
+
+// callAtOnce runs a caller for each list of names, and returns how many locks they had.
+func (e *entry) callAtOnce(ctx context.Context, names [][]string, more func(done int) bool) (int64, error) {
+	var (
+		pairs  atomic.Int64
+		failed atomic.Pointer[error]
+		all    sync.WaitGroup
+	)
+	for _, own := range names {
+		all.Go(func() {
+			for i := 0; more(i); i++ {
+				if err := e.pair(ctx, own[i%len(own)]); err != nil {
+					failed.Store(new(err))
+					return
+				}
+				pairs.Add(1)
+			}
+		})
+	}
+	all.Wait()
+	if err := failed.Load(); err != nil {
+		return 0, *err
+	}
+	return pairs.Load(), nil
 }
 
 func manyNames(prefix string, n int) []string {

@@ -2,8 +2,10 @@ package benchmarks
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
+	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -18,11 +20,11 @@ import (
 var (
 	// pgBare is one statement each on a connection that is kept; it waits in the
 	// server's own queue.
-	pgBare  = contestant{name: "bare: two statements, one connection", open: openPGBare(pgTry)}
-	pgToken = contestant{name: "bare: the same, and a message in the log", open: openPGBare(pgTry + " AND pg_logical_emit_message(true, 'bare', '') IS NOT NULL")}
-	pgQueue = contestant{name: "bare: the server's queue", open: openPGBare("SELECT pg_advisory_lock($1) IS NOT NULL")}
+	pgBare  = contestant{name: "bare: two statements, one connection", endless: true, open: openPGBare(pgTry)}
+	pgToken = contestant{name: "bare: the same, and a message in the log", endless: true, open: openPGBare(pgTry + " AND pg_logical_emit_message(true, 'bare', '') IS NOT NULL")}
+	pgQueue = contestant{name: "bare: the server's queue", endless: true, open: openPGBare("SELECT pg_advisory_lock($1) IS NOT NULL")}
 	// pgEach has a connection for each caller.
-	pgEach    = contestant{name: "bare: a connection each", open: openPGEach}
+	pgEach    = contestant{name: "bare: a connection each", endless: true, open: openEach(pgBare.open)}
 	pgOurs    = contestant{name: interlock.name, open: openPGOurs()}
 	pgFenced  = contestant{name: interlock.name, open: openPGOurs(lock.WithToken())}
 	pgEndless = contestant{name: interlockEndless.name, open: pgOurs.open, endless: true}
@@ -43,8 +45,8 @@ func pgServer(b *testing.B) string {
 	return testserver.NeedPostgres(b, testserver.PostgresOptions{Own: true, Settings: []string{"max_connections=300"}}).URL()
 }
 
-func BenchmarkPostgresPair(b *testing.B)      { pair(b, pgPairTable, pgServer(b), 1024, pairSlice) }
-func BenchmarkPostgresToken(b *testing.B)     { pair(b, pgTokenTable, pgServer(b), 1024, pairSlice) }
+func BenchmarkPostgresPair(b *testing.B)      { pair(b, pgPairTable, pgServer(b), pairSlice) }
+func BenchmarkPostgresToken(b *testing.B)     { pair(b, pgTokenTable, pgServer(b), pairSlice) }
 func BenchmarkPostgresCallers(b *testing.B)   { callers(b, pgCallersTable, pgServer(b), 32, short) }
 func BenchmarkPostgresCrowd(b *testing.B)     { callers(b, pgCrowdTable, pgServer(b), 128, short) }
 func BenchmarkPostgresHandOff(b *testing.B)   { handOff(b, pgHandOffTable, pgServer(b)) }
@@ -93,7 +95,7 @@ func openPGBare(take string) func(context.Context, string, options) (client, err
 
 func (c pgBareClient) acquire(ctx context.Context, name string) (hold, error) {
 	sum := fnv.New64()
-	fmt.Fprint(sum, name)
+	sum.Write([]byte(name))
 	key := int64(sum.Sum64())
 	var got bool
 	err := c.c.QueryRow(ctx, c.take, key).Scan(&got)
@@ -110,47 +112,49 @@ func (h pgBareHold) Release(ctx context.Context) error {
 
 func (c pgBareClient) close() error { return c.c.Close(context.Background()) }
 
-// pgEachClient has as many connections as callers at a time.
-type pgEachClient struct {
-	addr string
-	idle chan pgBareClient
-}
+// eachClient has a client of one connection for each caller.
+type eachClient chan client
 
-type pgEachHold struct {
+type eachHold struct {
 	hold
-	c    pgBareClient
-	idle chan pgBareClient
+	own  client
+	idle eachClient
 }
 
-func openPGEach(_ context.Context, addr string, _ options) (client, error) {
-	return pgEachClient{addr, make(chan pgBareClient, 256)}, nil
-}
-
-func (c pgEachClient) acquire(ctx context.Context, name string) (hold, error) {
-	var own pgBareClient
-	select {
-	case own = <-c.idle:
-	default:
-		conn, err := pgx.Connect(ctx, c.addr)
-		if err != nil {
-			return nil, err
+func openEach(open func(context.Context, string, options) (client, error)) func(context.Context, string, options) (client, error) {
+	return func(ctx context.Context, addr string, o options) (client, error) {
+		idle, errs := make(eachClient, o.callers), make([]error, o.callers)
+		var all sync.WaitGroup
+		for i := range errs {
+			all.Go(func() {
+				var c client
+				if c, errs[i] = open(ctx, addr, o); errs[i] == nil {
+					idle <- c
+				}
+			})
 		}
-		own = pgBareClient{conn, pgTry}
+		all.Wait()
+		return idle, errors.Join(errs...)
 	}
-	h, err := own.acquire(ctx, name)
-	return pgEachHold{h, own, c.idle}, err
 }
 
-func (h pgEachHold) Release(ctx context.Context) error {
-	defer func() { h.idle <- h.c }()
+func (c eachClient) acquire(ctx context.Context, name string) (hold, error) {
+	own := <-c
+	h, err := own.acquire(ctx, name)
+	if err != nil {
+		c <- own
+	}
+	return eachHold{h, own, c}, err
+}
+
+func (h eachHold) Release(ctx context.Context) error {
+	defer func() { h.idle <- h.own }()
 	return h.hold.Release(ctx)
 }
 
-func (c pgEachClient) close() error {
-	for range len(c.idle) {
-		if err := (<-c.idle).close(); err != nil {
-			return err
-		}
+func (c eachClient) close() (err error) {
+	for range len(c) {
+		err = errors.Join(err, (<-c).close())
 	}
-	return nil
+	return err
 }

@@ -21,8 +21,14 @@ import (
 var (
 	// fiveBare asks five servers at once as bare asks one, and is back with the
 	// third answer.
-	fiveBare    = contestant{name: "bare: five clients at once", open: openFiveBare(50 * time.Millisecond)}
-	fivePatient = contestant{name: fiveBare.name, open: openFiveBare(time.Second)} // where many callers keep the servers busy
+	fiveBare    = contestant{name: "bare: five clients at once", open: openFiveBare(time.Second)}
+	fiveHasty   = contestant{name: fiveBare.name, open: openFiveBare(50 * time.Millisecond)} // beside a paused server
+	fiveRelease = contestant{name: "bare: a release", open: fiveBare.open, once: deleteOnce}
+	// fiveBaton uses only the first server.
+	fiveBaton = contestant{name: baton.name, open: func(ctx context.Context, addrs string, o options) (client, error) {
+		first, _, _ := strings.Cut(addrs, ",")
+		return baton.open(ctx, first, o)
+	}}
 	redlockOurs = contestant{name: interlock.name, open: func(ctx context.Context, addr string, o options) (client, error) {
 		clients := fiveClients(addr, o)
 		l, err := redlock.New(ctx, clients, redlock.Options{Quarantine: redlock.Off}, lock.TTL(o.ttl))
@@ -38,19 +44,12 @@ var (
 		return redsyncFiveClient{redsyncClient{redsync.New(pools...), nil, o}, clients}, nil
 	}}
 
-	redlockRows    = []contestant{fiveBare, redlockOurs, redlockEndless, redsyncFive}
-	redlockTable   = &table{name: "RedlockPair", columns: pairTableColumns(fiveBare), rows: redlockRows}
-	redlockCallers = &table{name: "RedlockCallers", columns: callersColumns(fivePatient), rows: []contestant{fivePatient, redlockOurs}}
-	redlockMany    = &table{name: "RedlockCrowd", columns: callersColumns(fivePatient), rows: []contestant{fivePatient, redlockOurs}}
-	redlockHanging = &table{name: "RedlockHanging", columns: pairTableColumns(fiveBare), rows: redlockRows}
-	redlockCrowd   = &table{name: "RedlockContended", columns: []column{
-		{title: "acquisitions/s", format: "%.0f"},
-		{title: "× redsync", format: "%.2f", of: redsyncFive.name},
-		{title: "longest wait ms", format: "%.0f"},
-		{title: "longest ever ms", format: "%.0f", worst: true},
-		{title: "Jain's index", format: "%.3f"},
-		{title: requestsEach, format: "%.1f"},
-	}, rows: []contestant{redsyncFive, redlockOurs}}
+	redlockTable   = &table{name: "RedlockPair", columns: pairTableColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs, redlockEndless, redsyncFive}}
+	redlockCallers = &table{name: "RedlockCallers", columns: callersColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs}}
+	redlockMany    = &table{name: "RedlockCrowd", columns: callersColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs}}
+	redlockHanging = &table{name: "RedlockHanging", columns: pairTableColumns(fiveHasty), rows: []contestant{fiveHasty, redlockOurs}}
+	redlockHandOff = &table{name: "RedlockHandOff", columns: handOffColumns(fiveRelease), rows: []contestant{fiveRelease, redlockOurs, redsyncFive}}
+	redlockCrowd   = &table{name: "RedlockContended", columns: contendedColumns, rows: []contestant{fiveBaton, redlockOurs, redsyncFive}}
 )
 
 func fiveServers(b *testing.B) ([]*testserver.Redis, string) {
@@ -65,7 +64,7 @@ func fiveServers(b *testing.B) ([]*testserver.Redis, string) {
 
 func BenchmarkRedlockPair(b *testing.B) {
 	_, addr := fiveServers(b)
-	pair(b, redlockTable, addr, 256, 2*pairSlice)
+	pair(b, redlockTable, addr, 2*pairSlice)
 }
 
 func BenchmarkRedlockCallers(b *testing.B) {
@@ -82,16 +81,23 @@ func BenchmarkRedlockCrowd(b *testing.B) {
 // all are connected.
 func BenchmarkRedlockHanging(b *testing.B) {
 	all, addr := fiveServers(b)
-	pairThen(b, redlockHanging, addr, 256, 2*pairSlice, func() {
-		if err := all[4].Pause(); err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() {
-			if err := all[4].Resume(); err != nil {
-				b.Error(err)
+	atEachRTT(b, redlockHanging, addr, func(b *testing.B, r *result, addr string) {
+		pairThen(b, r, addr, 2*pairSlice, func() {
+			if err := all[4].Pause(); err != nil {
+				b.Fatal(err)
 			}
+			b.Cleanup(func() {
+				if err := all[4].Resume(); err != nil {
+					b.Error(err)
+				}
+			})
 		})
 	})
+}
+
+func BenchmarkRedlockHandOff(b *testing.B) {
+	_, addr := fiveServers(b)
+	handOff(b, redlockHandOff, addr)
 }
 
 // BenchmarkRedlockContended counts the requests to all five servers.

@@ -30,7 +30,9 @@ func openFiveBare(timeout time.Duration) func(context.Context, string, options) 
 	return func(_ context.Context, addrs string, o options) (client, error) {
 		f := &fiveBareClient{ttl: o.ttl, jobs: make(chan func())}
 		for addr := range strings.SplitSeq(addrs, ",") {
-			f.clients = append(f.clients, goredis.NewClient(&goredis.Options{Addr: addr, ReadTimeout: timeout, PoolTimeout: timeout, MaxRetries: -1}))
+			f.clients = append(f.clients, goredis.NewClient(&goredis.Options{
+				Addr: addr, PoolSize: o.poolSize(), ReadTimeout: timeout + 2*o.rtt, PoolTimeout: timeout + 2*o.rtt, MaxRetries: -1,
+			}))
 		}
 		return f, nil
 	}

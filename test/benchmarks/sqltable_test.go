@@ -2,63 +2,80 @@ package benchmarks
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 var (
-	sqlBare = contestant{name: "bare: two durable UPDATEs", open: openSQLBare}
-	sqlOurs = contestant{name: interlock.name, open: func(ctx context.Context, url string, o options) (client, error) {
+	sqlBare    = contestant{name: "bare: two durable writes", endless: true, open: openEach(openSQLBare)}
+	sqlRelease = contestant{name: "bare: a release", endless: true, open: openSQLBare, once: deleteOnce}
+	sqlOurs    = contestant{name: interlock.name, open: func(ctx context.Context, url string, o options) (client, error) {
 		l, err := lock.Open(ctx, strings.Replace(url, "://", "+table://", 1), lock.TTL(o.ttl))
 		return lockerClient{l, func() error { return nil }}, err
 	}}
 
-	sqlPairTable    = &table{name: "SQLTablePair", columns: pairTableColumns(sqlBare), rows: []contestant{sqlBare, sqlOurs}}
-	sqlCallersTable = &table{name: "SQLTableCallers", columns: callersColumns(sqlBare), rows: []contestant{sqlBare, sqlOurs}}
+	sqlRows         = []contestant{sqlBare, sqlOurs}
+	sqlHandOffTable = &table{name: "SQLTableHandOff", columns: handOffColumns(sqlRelease), rows: []contestant{sqlRelease, sqlOurs}}
+	sqlPairTable    = &table{name: "SQLTablePair", columns: pairTableColumns(sqlBare), rows: sqlRows}
+	sqlCallersTable = &table{name: "SQLTableCallers", columns: callersColumns(sqlBare), rows: sqlRows}
 )
 
-func BenchmarkSQLTablePair(b *testing.B)    { pair(b, sqlPairTable, pgServer(b), 64, 4*pairSlice) }
-func BenchmarkSQLTableCallers(b *testing.B) { callers(b, sqlCallersTable, pgServer(b), 32, long) }
+func BenchmarkSQLTablePair(b *testing.B)    { pair(b, sqlPairTable, sqlServer(b), 4*pairSlice) }
+func BenchmarkSQLTableCallers(b *testing.B) { callers(b, sqlCallersTable, sqlServer(b), 32, long) }
+func BenchmarkSQLTableHandOff(b *testing.B) { handOff(b, sqlHandOffTable, sqlServer(b)) }
 
-// sqlBareClient has prepared statements, a connection for each caller, and its rows in advance.
-type sqlBareClient struct{ pool *pgxpool.Pool }
+// sqlServer starts a Postgres with the bare client's table.
+func sqlServer(b *testing.B) string {
+	url := pgServer(b)
+	c, err := pgx.Connect(b.Context(), url)
+	expect.OK(b, err)
+	defer c.Close(b.Context())
+	_, err = c.Exec(b.Context(), "CREATE TABLE bare (name text PRIMARY KEY, ends timestamptz NOT NULL, token bigint NOT NULL)")
+	expect.OK(b, err)
+	return url
+}
+
+// sqlBareClient has one connection with prepared statements. It waits by polling.
+type sqlBareClient struct{ c *pgx.Conn }
 
 type sqlBareHold struct {
-	pool  *pgxpool.Pool
+	c     *pgx.Conn
 	name  string
 	token int64
 }
 
 func openSQLBare(ctx context.Context, url string, _ options) (client, error) {
-	pool, err := pgxpool.New(ctx, url+"&pool_max_conns=32")
-	if err != nil {
-		return nil, err
-	}
-	_, err = pool.Exec(ctx, `CREATE TABLE bare (name text PRIMARY KEY, ends timestamptz NOT NULL DEFAULT now(), token bigint NOT NULL DEFAULT 0);
-		INSERT INTO bare (name) SELECT 'first' UNION SELECT kind || n FROM unnest(ARRAY['pair:', 'callers:']) kind, generate_series(0, 4095) n`)
-	return sqlBareClient{pool}, err
+	c, err := pgx.Connect(ctx, url)
+	return sqlBareClient{c}, err
 }
 
 func (c sqlBareClient) acquire(ctx context.Context, name string) (hold, error) {
-	h := sqlBareHold{pool: c.pool, name: name}
-	err := c.pool.QueryRow(ctx, "UPDATE bare SET ends = now() + '30s', token = token + 1 WHERE name = $1 AND ends <= now() RETURNING token", name).Scan(&h.token)
-	return h, err
+	h := sqlBareHold{c: c.c, name: name}
+	for ; ctx.Err() == nil; time.Sleep(pollEvery) {
+		// Not with ctx: pgx would close the connection at its end.
+		err := c.c.QueryRow(context.Background(), `INSERT INTO bare VALUES ($1, now() + '30s', 1) ON CONFLICT (name)
+			DO UPDATE SET ends = excluded.ends, token = bare.token + 1 WHERE bare.ends <= now() RETURNING token`, name).Scan(&h.token)
+		if !errors.Is(err, pgx.ErrNoRows) {
+			return h, err
+		}
+	}
+	return nil, ctx.Err()
 }
 
 func (h sqlBareHold) Release(ctx context.Context) error {
-	tag, err := h.pool.Exec(ctx, "UPDATE bare SET ends = now() WHERE name = $1 AND token = $2", h.name, h.token)
+	tag, err := h.c.Exec(ctx, "UPDATE bare SET ends = '-infinity' WHERE name = $1 AND token = $2", h.name, h.token)
 	if err == nil && tag.RowsAffected() != 1 {
 		err = fmt.Errorf("%s was not held", h.name)
 	}
 	return err
 }
 
-func (c sqlBareClient) close() error {
-	c.pool.Close()
-	return nil
-}
+func (c sqlBareClient) close() error { return c.c.Close(context.Background()) }

@@ -19,38 +19,51 @@ type column struct {
 	worst  bool   // the greatest of all rounds counts, not the median
 }
 
-// table is a benchmark's result.
+// table is what a benchmark measures, and of whom.
 type table struct {
-	name    string // of the benchmark
-	columns []column
+	name    string   // of the benchmark
+	columns []column // if it has ratios, the second is the first of them
 	rows    []contestant
-	hold    time.Duration          // of a contended lock
+	hold    time.Duration // of a contended lock
+}
+
+// reference returns the row to which the others are compared.
+func (t *table) reference() string { return t.columns[1].of }
+
+// result is a table as measured at one round-trip time.
+type result struct {
+	*table
+	rtt     time.Duration
+	rows    []contestant           // those of the table that took part
 	samples map[string][][]float64 // by row, then column, then round
 }
 
-// tables are those of the page.
-var tables = []*table{
-	manyCallersTable,
-	pairTable, callersTable, handOffTable, contendedTable, crowdTable, heldTable,
-	etcdPairTable, etcdCallersTable, etcdCrowdTable, etcdHandOffTable, etcdContendedTable,
-	zkPairTable, zkCallersTable, zkCrowdTable, zkHandOffTable, zkContendedTable,
-	pgPairTable, pgTokenTable, pgCallersTable, pgCrowdTable, pgHandOffTable, pgContendedTable,
-	redlockTable, redlockCallers, redlockMany, redlockHanging, redlockCrowd,
-	holdTable, etcdHoldTable, zkHoldTable, pgHoldTable, pgBesideTable, redlockHold,
-	sqlPairTable, sqlCallersTable, kubeLeaderTable,
+type results []*result
+
+// measured has the results of the benchmarks that passed.
+var measured results
+
+// find returns the last result of t at rtt, or nil.
+func (all results) find(t *table, rtt time.Duration) *result {
+	for _, r := range slices.Backward(all) {
+		if r.table == t && r.rtt == rtt {
+			return r
+		}
+	}
+	return nil
 }
 
 // add enters what a contestant did in a round; the values of ratios are left
 // out.
-func (t *table) add(row string, values ...float64) {
-	if t.samples == nil {
-		t.samples = make(map[string][][]float64)
+func (r *result) add(row string, values ...float64) {
+	if r.samples == nil {
+		r.samples = make(map[string][][]float64)
 	}
-	if t.samples[row] == nil {
-		t.samples[row] = make([][]float64, len(t.columns))
+	if r.samples[row] == nil {
+		r.samples[row] = make([][]float64, len(r.columns))
 	}
-	columns := t.samples[row]
-	for i, c := range t.columns {
+	columns := r.samples[row]
+	for i, c := range r.columns {
 		if c.of == "" {
 			columns[i] = append(columns[i], values[0])
 			values = values[1:]
@@ -59,29 +72,29 @@ func (t *table) add(row string, values ...float64) {
 }
 
 // skip enters that a contestant has no values in a round.
-func (t *table) skip(row string) {
-	none := make([]float64, len(t.columns))
+func (r *result) skip(row string) {
+	none := make([]float64, len(r.columns))
 	for i := range none {
 		none[i] = math.NaN()
 	}
-	t.add(row, none...)
+	r.add(row, none...)
 }
 
 // value is what the table shows.
-func (t *table) value(row string, i int) float64 {
-	c := t.columns[i]
+func (r *result) value(row string, i int) float64 {
+	c := r.columns[i]
 	if c.of != "" {
 		var ratios []float64
-		base := t.samples[c.of][i-1]
-		for round, v := range t.samples[row][i-1] {
+		base := r.samples[c.of][i-1]
+		for round, v := range r.samples[row][i-1] {
 			ratios = append(ratios, v/base[round])
 		}
 		return median(ratios)
 	}
 	if c.worst {
-		return slices.Max(t.samples[row][i])
+		return slices.Max(r.samples[row][i])
 	}
-	return median(t.samples[row][i])
+	return median(r.samples[row][i])
 }
 
 func median(v []float64) float64 {
@@ -92,26 +105,26 @@ func median(v []float64) float64 {
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
-func (t *table) cell(row string, i int) string {
-	v := t.value(row, i)
+func (r *result) cell(row string, i int) string {
+	v := r.value(row, i)
 	if math.IsNaN(v) {
 		return "failed"
 	}
-	return fmt.Sprintf(t.columns[i].format, v)
+	return fmt.Sprintf(r.columns[i].format, v)
 }
 
 // markdown formats the whole table.
-func (t *table) markdown() string {
+func (r *result) markdown() string {
 	var b strings.Builder
 	b.WriteString("| |")
-	for _, c := range t.columns {
+	for _, c := range r.columns {
 		b.WriteString(" " + c.title + " |")
 	}
-	b.WriteString("\n|---|" + strings.Repeat("---:|", len(t.columns)) + "\n")
-	for _, row := range t.rows {
+	b.WriteString("\n|---|" + strings.Repeat("---:|", len(r.columns)) + "\n")
+	for _, row := range r.rows {
 		b.WriteString("| " + row.name + " |")
-		for i := range t.columns {
-			b.WriteString(" " + t.cell(row.name, i) + " |")
+		for i := range r.columns {
+			b.WriteString(" " + r.cell(row.name, i) + " |")
 		}
 		b.WriteString("\n")
 	}
@@ -120,11 +133,17 @@ func (t *table) markdown() string {
 
 // report gives a benchmark's metrics, which are Interlock's row; TestMain prints
 // the others.
-func (t *table) report(b *testing.B) {
+func (r *result) report(b *testing.B) {
 	b.ReportMetric(0, "ns/op") // of a whole round: says nothing
-	for i, c := range t.columns {
+	for i, c := range r.columns {
 		unit := strings.ReplaceAll(strings.ReplaceAll(c.title, "× ", "×"), " ", "-")
-		b.ReportMetric(t.value(interlock.name, i), unit)
+		b.ReportMetric(r.value(interlock.name, i), unit)
+	}
+	if !onPage(r.table) {
+		b.Errorf("%s has no row for %s", page, r.name)
+	}
+	if !b.Failed() {
+		measured = append(measured, r)
 	}
 }
 
@@ -132,14 +151,15 @@ func (t *table) report(b *testing.B) {
 // into the page.
 func TestMain(m *testing.M) {
 	flag.Parse()
-	code := m.Run()
-	for _, t := range tables {
-		if t.samples == nil || code != 0 {
-			continue
-		}
-		fmt.Printf("\n%s\n%s", t.name, t.markdown())
+	if *update && (chosenRTT != near || testing.Short()) {
+		fmt.Fprintln(os.Stderr, "-update measures in full, at the page's own round-trip times: leave out -rtt and -short")
+		os.Exit(2)
 	}
-	if *update && code == 0 {
+	code := m.Run()
+	for _, r := range measured {
+		fmt.Printf("\n%s, %s\n%s", r.name, rttName(r.rtt), r.markdown())
+	}
+	if *update {
 		if err := writePage(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = 1

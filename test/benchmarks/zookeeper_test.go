@@ -33,7 +33,7 @@ var (
 	zkCallersTable   = &table{name: "ZooKeeperCallers", columns: callersColumns(zkBare), rows: []contestant{zkBare, zkOurs}}
 	zkCrowdTable     = &table{name: "ZooKeeperCrowd", columns: callersColumns(zkBare), rows: []contestant{zkBare, zkOurs}}
 	zkHandOffTable   = &table{name: "ZooKeeperHandOff", columns: handOffColumns(zkDelete), rows: []contestant{zkDelete, zkOurs, zkLock}}
-	zkContendedTable = &table{name: "ZooKeeperContended", columns: queuedColumns(zkLock), rows: []contestant{zkLock, zkOurs}}
+	zkContendedTable = &table{name: "ZooKeeperContended", columns: queuedColumns(zkQueue), rows: []contestant{zkQueue, zkOurs, zkLock}}
 )
 
 const zkTick = 200 * time.Millisecond
@@ -44,7 +44,7 @@ func zkServer(b *testing.B) string {
 }
 
 func BenchmarkZooKeeperPair(b *testing.B) {
-	pair(b, zkPairTable, zkServer(b), 64, 100*time.Millisecond)
+	pair(b, zkPairTable, zkServer(b), 100*time.Millisecond)
 }
 func BenchmarkZooKeeperCallers(b *testing.B)   { callers(b, zkCallersTable, zkServer(b), 32, long) }
 func BenchmarkZooKeeperCrowd(b *testing.B)     { callers(b, zkCrowdTable, zkServer(b), 128, long) }

@@ -1,0 +1,96 @@
+package benchmarks
+
+import (
+	"flag"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/test/latency"
+)
+
+// The round-trip times of the page.
+const (
+	near     = time.Millisecond
+	loopback = time.Duration(0)
+	far      = 20 * time.Millisecond
+)
+
+const maxRTT = 100 * time.Millisecond // beyond it, the other libraries' default timeouts decide
+
+var chosenRTT = near
+
+func init() {
+	flag.Func("rtt", "the round-trip `time` that a proxy adds before each server; 0 for none (default 1ms)", func(value string) (err error) {
+		chosenRTT, err = parseRTT(value)
+		return err
+	})
+}
+
+func parseRTT(value string) (time.Duration, error) {
+	rtt, err := time.ParseDuration(value)
+	if err != nil || rtt < 0 || rtt > maxRTT {
+		return 0, fmt.Errorf("want a round-trip time up to %v, such as 500us or 20ms, or 0 for loopback", maxRTT)
+	}
+	return rtt, nil
+}
+
+func rttName(rtt time.Duration) string {
+	if rtt == loopback {
+		return "loopback"
+	}
+	return rtt.String()
+}
+
+// atEachRTT calls measure with an empty result for t, and with addr behind proxies: for -rtt, or
+// with -update for each round-trip time at which the page shows t.
+func atEachRTT(b *testing.B, t *table, addr string, measure func(b *testing.B, r *result, addr string)) {
+	rtts := []time.Duration{chosenRTT}
+	if *update && inSummary(t) {
+		rtts = summaryRTTs
+	}
+	for _, rtt := range rtts {
+		b.Run(rttName(rtt), func(b *testing.B) {
+			r := &result{table: t, rtt: rtt, rows: t.rows}
+			if rtt != chosenRTT { // the summary needs no other library
+				r.rows = slices.DeleteFunc(slices.Clone(t.rows), func(c contestant) bool {
+					return c.name != interlock.name && c.name != t.reference()
+				})
+			}
+			measure(b, r, behindProxies(b, addr, rtt))
+		})
+	}
+}
+
+// behindProxies takes a URL, or a list of host:port with commas.
+func behindProxies(b *testing.B, addr string, rtt time.Duration) string {
+	route := latency.Route(b, rtt)
+	if strings.Contains(addr, "://") {
+		u, err := url.Parse(addr)
+		expect.OK(b, err)
+		u.Host = route(u.Host)
+		return u.String()
+	}
+	addrs := strings.Split(addr, ",")
+	for i := range addrs {
+		addrs[i] = route(addrs[i])
+	}
+	return strings.Join(addrs, ",")
+}
+
+func TestParseRTT(t *testing.T) {
+	for value, want := range map[string]time.Duration{"0": loopback, "500us": near / 2, "100ms": maxRTT} {
+		if got, err := parseRTT(value); got != want || err != nil {
+			t.Errorf("%q: got %v, %v, want %v", value, got, err, want)
+		}
+	}
+	for _, value := range []string{"", "1", "-1ms", "1s", "1 ms", "fast"} {
+		if got, err := parseRTT(value); err == nil {
+			t.Errorf("%q: got %v, want an error", value, got)
+		}
+	}
+}
