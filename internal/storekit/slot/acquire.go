@@ -20,20 +20,17 @@ const (
 )
 
 // acquire answers a Take.
-func (n *Numbered) acquire(ctx context.Context, store Store, c *driver.Claim) driver.Answer {
+func (n *Numbered) acquire(ctx context.Context, send sendFunc, c *driver.Claim, guarded bool) driver.Answer {
 	s, ok := c.Data.(*claimState)
 	if !ok {
-		s = &claimState{
-			store: store, traits: store.Traits(), collecting: make(chan struct{}, 1),
-			poll: backoff.Exponential{Min: minPoll, Max: maxPoll},
-		}
+		s = &claimState{guarded: guarded, poll: backoff.Exponential{Min: minPoll, Max: maxPoll}}
 		if slots := c.Others + 1; slots > maxOrdered {
 			s.index = rand.IntN(slots)
 		}
 		c.Data = s
 	}
-	a := n.advance(ctx, s, c)
-	s.collect(ctx, c)
+	a := n.advance(ctx, send, s, c)
+	s.collect(send, c)
 	// Package lock sends no Free after Held or Gone.
 	if s.wake != nil || len(s.garbage) > 0 || cmp.Or(s.number, s.guard) != nil {
 		switch a.State {
@@ -49,14 +46,14 @@ func (n *Numbered) acquire(ctx context.Context, store Store, c *driver.Claim) dr
 
 // advance takes a number and the guard. It never keeps one while it waits for the other, so
 // neither needs renewal before the grant. A part without an answer stays for the next Take.
-func (n *Numbered) advance(ctx context.Context, s *claimState, c *driver.Claim) driver.Answer {
-	if s.guard == nil || s.guard.isGranted() || s.takeGuard(ctx, c) {
-		if a := n.takeNumber(ctx, s, c); a.State != driver.Granted {
+func (n *Numbered) advance(ctx context.Context, send sendFunc, s *claimState, c *driver.Claim) driver.Answer {
+	if s.guard == nil || s.guard.isGranted() || s.takeGuard(send, c) {
+		if a := n.takeNumber(ctx, send, s, c); a.State != driver.Granted {
 			s.discard(&s.guard)
 			return a
 		}
 		n.dequeue(s, c.Name)
-		if !s.traits.Shared || s.guard.isGranted() || s.takeGuard(ctx, c) {
+		if !s.guarded || s.guard.isGranted() || s.takeGuard(send, c) {
 			s.granted = true
 			parts := make([]*driver.Claim, 0, 2)
 			for _, p := range s.held() {
@@ -73,23 +70,23 @@ func (n *Numbered) advance(ctx context.Context, s *claimState, c *driver.Claim) 
 	return a
 }
 
-func (s *claimState) takeGuard(ctx context.Context, c *driver.Claim) bool {
+func (s *claimState) takeGuard(send sendFunc, c *driver.Claim) bool {
 	if s.guard == nil {
 		s.guard = newPart(c, c.Name)
 		s.guard.Others, s.guard.Queue = driver.Any, c.Queue
 	}
-	s.send(ctx, &s.guard.Claim)
+	send(&s.guard.Claim)
 	return s.guard.isGranted()
 }
 
 // takeNumber looks for a free slot, and queues a waiter that finds none.
-func (n *Numbered) takeNumber(ctx context.Context, s *claimState, c *driver.Claim) driver.Answer {
+func (n *Numbered) takeNumber(ctx context.Context, send sendFunc, s *claimState, c *driver.Claim) driver.Answer {
 	for {
-		if a, failed := n.takeGate(ctx, s, c); failed {
+		if a, failed := n.takeGate(send, s, c); failed {
 			return a
 		}
 		began := driver.Now()
-		a := n.scan(ctx, s, c)
+		a := n.scan(ctx, send, s, c)
 		switch {
 		case a.State != driver.Held || !c.Queue:
 			return a
@@ -105,7 +102,7 @@ func (n *Numbered) takeNumber(ctx context.Context, s *claimState, c *driver.Clai
 
 // scan tries the numbers one at a time. A batch would be faster, but would take several free
 // slots for a moment, and make others find the semaphore full.
-func (n *Numbered) scan(ctx context.Context, s *claimState, c *driver.Claim) driver.Answer {
+func (n *Numbered) scan(ctx context.Context, send sendFunc, s *claimState, c *driver.Claim) driver.Answer {
 	full, slots, deadline := driver.Answer{State: driver.Held}, c.Others+1, driver.Now().Add(scanSlice)
 	for tries := 0; s.misses < slots; s.misses, s.index = s.misses+1, (s.index+1)%slots {
 		if s.number == nil {
@@ -120,7 +117,7 @@ func (n *Numbered) scan(ctx context.Context, s *claimState, c *driver.Claim) dri
 			s.number = newPart(c, s.numberName(c.Name))
 		}
 		tries++
-		s.send(ctx, &s.number.Claim)
+		send(&s.number.Claim)
 		a := s.number.Answer
 		if a.State == driver.Granted {
 			s.misses = 0
@@ -140,7 +137,7 @@ func (n *Numbered) scan(ctx context.Context, s *claimState, c *driver.Claim) dri
 }
 
 func (s *claimState) numberName(name string) string {
-	if s.index == 0 && !s.traits.Shared {
+	if s.index == 0 && !s.guarded {
 		return name
 	}
 	return Name(name, s.index)

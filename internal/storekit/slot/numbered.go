@@ -32,8 +32,7 @@ type Numbered struct {
 
 // claimState is the Data of a claim for a slot. Once it is granted, only garbage changes.
 type claimState struct {
-	store  Store
-	traits driver.Traits
+	guarded bool // the store has shared locks
 
 	number, guard, gate *part
 	index               int // the number that it has, or tries next
@@ -43,8 +42,8 @@ type claimState struct {
 	wake chan struct{} // not nil once it has waited
 	poll backoff.Exponential
 
-	collecting chan struct{} // a mutex for garbage after the grant
-	garbage    []*part       // no longer needed, but perhaps still at the store
+	collecting sync.Mutex // guards garbage after the grant
+	garbage    []*part    // no longer needed, but perhaps still at the store
 }
 
 // Store is what [Numbered] needs of a store.
@@ -100,48 +99,30 @@ func (n *Numbered) Do(ctx context.Context, store Store, claims []*driver.Claim) 
 }
 
 func (n *Numbered) dispatch(ctx context.Context, store Store, claims []*driver.Claim) {
-	var others, renewals []*driver.Claim
-	var calls sync.WaitGroup
+	var slots, others []*driver.Claim
 	for _, c := range claims {
-		switch {
-		case !Is(c.Others):
+		if Is(c.Others) {
+			slots = append(slots, c)
+		} else {
 			others = append(others, c)
-		case c.Op == driver.Take:
-			calls.Go(func() { c.Answer = n.acquire(ctx, store, c) })
-		case c.Op == driver.Free:
-			calls.Go(func() { c.Answer = n.release(ctx, c) })
+		}
+	}
+	var call sync.WaitGroup
+	defer call.Wait()
+	if len(others) > 0 { // beside the steps, which should not wait for a token, say
+		call.Go(func() { store.Do(ctx, others) })
+	}
+	b := batch{store, store.Traits()}
+	b.run(ctx, slots, func(send sendFunc, c *driver.Claim) driver.Answer {
+		switch c.Op {
+		case driver.Take:
+			return n.acquire(ctx, send, c, b.traits.Shared)
+		case driver.Free:
+			return n.release(send, c)
 		default:
-			renewals = append(renewals, c)
+			return c.Data.(*claimState).renew(send, c)
 		}
-	}
-	if len(renewals) > 0 {
-		calls.Go(func() { renew(ctx, renewals) })
-	}
-	if len(others) > 0 {
-		store.Do(ctx, others)
-	}
-	calls.Wait()
-}
-
-// send passes claims to the store, in as few calls as its Traits allow.
-func (s *claimState) send(ctx context.Context, claims ...*driver.Claim) {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	var batch []*driver.Claim
-	now := driver.Now()
-	for _, c := range claims {
-		sameName := func(other *driver.Claim) bool { return other.Name == c.Name }
-		if len(batch) == max(s.traits.Batch, 1) || !s.traits.SameName && slices.ContainsFunc(batch, sameName) {
-			full := batch
-			calls.Go(func() { s.store.Do(ctx, full) })
-			batch = nil
-		}
-		c.Sent, c.Answer = now, driver.Answer{}
-		batch = append(batch, c)
-	}
-	if len(batch) > 0 {
-		s.store.Do(ctx, batch)
-	}
+	})
 }
 
 // grant returns the answer for a slot whose parts are all granted. It ends with the first of them.

@@ -2,21 +2,20 @@ package slot
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"github.com/interlock-go/lock/driver"
 )
 
 // release answers a Free.
-func (n *Numbered) release(ctx context.Context, c *driver.Claim) driver.Answer {
+func (n *Numbered) release(send sendFunc, c *driver.Claim) driver.Answer {
 	a := driver.Answer{State: driver.Gone}
 	s, ok := c.Data.(*claimState)
 	switch {
 	case !ok:
 		return a
 	case s.granted:
-		if a = s.freeHeld(ctx, c); a.State == driver.Gone || a.State == driver.Held {
+		if a = s.freeHeld(send, c); a.State == driver.Gone || a.State == driver.Held {
 			n.recordRelease(slotKey{c.Name, s.index})
 		}
 	default:
@@ -24,13 +23,7 @@ func (n *Numbered) release(ctx context.Context, c *driver.Claim) driver.Answer {
 		s.discard(&s.number)
 		s.discard(&s.guard)
 	}
-	rest := driver.Answer{Err: context.Canceled}
-	select {
-	case s.collecting <- struct{}{}:
-		rest = s.collect(ctx, c)
-		<-s.collecting
-	case <-ctx.Done():
-	}
+	rest := s.collect(send, c)
 	switch {
 	case !s.granted:
 		return rest
@@ -41,7 +34,7 @@ func (n *Numbered) release(ctx context.Context, c *driver.Claim) driver.Answer {
 }
 
 // freeHeld frees the number and the guard, or keeps both for c.Keep.
-func (s *claimState) freeHeld(ctx context.Context, c *driver.Claim) driver.Answer {
+func (s *claimState) freeHeld(send sendFunc, c *driver.Claim) driver.Answer {
 	var lost error
 	isFreed := func(p *part) bool { return p.freed.Load() }
 	keep := c.Keep > 0 && !slices.ContainsFunc(s.held(), isFreed)
@@ -53,7 +46,7 @@ func (s *claimState) freeHeld(ctx context.Context, c *driver.Claim) driver.Answe
 				requests[i].Keep, requests[i].MinHoldLeft = c.Keep, c.MinHoldLeft
 			}
 		}
-		s.send(ctx, requests...)
+		send(requests...)
 		for i, r := range requests {
 			parts[i].freed.Store(r.State == driver.Gone)
 			if lost == nil && r.State != driver.Unknown {
@@ -88,13 +81,17 @@ func (s *claimState) discard(field **part) {
 	}
 }
 
-// collect frees the garbage, and answers as for one Free.
-func (s *claimState) collect(ctx context.Context, c *driver.Claim) driver.Answer {
+// collect frees the garbage, and answers as for one Free: Unknown while another call frees it.
+func (s *claimState) collect(send sendFunc, c *driver.Claim) driver.Answer {
+	if !s.collecting.TryLock() {
+		return driver.Answer{}
+	}
+	defer s.collecting.Unlock()
 	requests := make([]*driver.Claim, len(s.garbage))
 	for i, p := range s.garbage {
 		requests[i] = p.request(driver.Free, c)
 	}
-	s.send(ctx, requests...)
+	send(requests...)
 	var left []*part
 	for i, r := range requests {
 		if r.State != driver.Gone {

@@ -47,13 +47,13 @@ func (n *Numbered) Wait(ctx context.Context, store Store, c *driver.Claim) bool 
 }
 
 // takeGate asks for the gate if it is the claim's turn, or keeps it alive.
-func (n *Numbered) takeGate(ctx context.Context, s *claimState, c *driver.Claim) (_ driver.Answer, failed bool) {
+func (n *Numbered) takeGate(send sendFunc, s *claimState, c *driver.Claim) (_ driver.Answer, failed bool) {
 	if s.gate.isGranted() {
 		if driver.Now().Sub(s.gate.Sent) < c.TTL/3 {
 			return driver.Answer{}, false
 		}
 		r := s.gate.request(driver.Renew, c)
-		if s.send(ctx, r); r.State == driver.Granted {
+		if send(r); r.State == driver.Granted {
 			s.gate.Sent = r.Sent
 			return driver.Answer{}, false
 		}
@@ -66,7 +66,7 @@ func (n *Numbered) takeGate(ctx context.Context, s *claimState, c *driver.Claim)
 		s.gate = newPart(c, internalName(c.Name, "queue"))
 		s.gate.Queue, s.gate.Lost = true, func(error) {} // its next renewal finds out
 	}
-	s.send(ctx, &s.gate.Claim)
+	send(&s.gate.Claim)
 	a := s.gate.Answer
 	if a.State == driver.Gone {
 		s.discard(&s.gate)
