@@ -22,6 +22,7 @@ type store struct {
 	fencing driver.Fencing
 	now     func() time.Time // the wall clock, which tests replace
 	waiters waiters
+	tokens  tokenQueue
 	slots   slot.Numbered
 }
 

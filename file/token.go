@@ -4,16 +4,34 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 )
 
 // A directory's tokens come from its counters, the files interlock-0.tokens,
 // interlock-1.tokens and so on. The next token is greater than the last one of every
 // counter, and is written to a counter that nobody else is writing to. If all are in use,
 // another one is created. So nobody waits for a process that was stopped while it wrote,
-// and there are as many counters as there ever were acquisitions at one moment.
+// and there are as many counters as there ever were stores that wrote at one moment.
+
+// tokenQueue lets a store write one token at a time. The acquisitions that arrive meanwhile
+// share the next one, and its fsync: tokens need to grow only for each name.
+type tokenQueue struct {
+	writing sync.Mutex
+
+	mu   sync.Mutex
+	next *tokenWrite // has not read the counters yet
+}
+
+type tokenWrite struct {
+	once  sync.Once
+	floor int64 // under tokenQueue.mu
+	token int64
+	err   error
+}
 
 func (s *store) counter(i int) string {
 	return filepath.Join(s.dir, fmt.Sprintf("interlock-%d.tokens", i))
@@ -22,6 +40,30 @@ func (s *store) counter(i int) string {
 // nextToken returns the next token for the lock name, above floor, once it is on disk. The
 // caller has the lock's flock, so the tokens of a name are made one after the other.
 func (s *store) nextToken(floor int64, name, owner string) (int64, error) {
+	if floor == math.MaxInt64 { // it must not fail the write for other names
+		return 0, errOverflow
+	}
+	q := &s.tokens
+	q.mu.Lock()
+	if q.next == nil {
+		q.next = new(tokenWrite)
+	}
+	w := q.next
+	w.floor = max(w.floor, floor)
+	q.mu.Unlock()
+	w.once.Do(func() {
+		q.writing.Lock()
+		defer q.writing.Unlock()
+		q.mu.Lock()
+		q.next = nil
+		q.mu.Unlock()
+		w.token, w.err = s.writeToken(w.floor, name, owner)
+	})
+	return w.token, w.err
+}
+
+// writeToken writes a token above floor and all counters, and returns it.
+func (s *store) writeToken(floor int64, name, owner string) (int64, error) {
 	f, err := s.freeCounter()
 	if err != nil {
 		return 0, err
