@@ -39,6 +39,7 @@ func TestOneServer(t *testing.T) {
 		"parts of a second are refused":            partsRefused,
 		"an outage brings few connections":         fewDials,
 		"a leader shows its label":                 leaderLabels,
+		"waiting calls share a statement":          waitingCallsShare,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, server) })
 	}

@@ -28,6 +28,7 @@ type session struct {
 	busy     bool                   // the last statement has no answer yet
 	locks    map[string]*claimState // locks that the session may have at the server
 	stray    []string               // locks that it may still get for claims that have gone elsewhere
+	pending  []*call                // calls that wait for the turn, in order of arrival
 	calls    int                    // how many calls of do are under way
 	retired  bool                   // it gets no new locks, and ends after the last one
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,36 +12,6 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 )
-
-// do sends the requests, and returns an answer to each. If ctx ends first the answers are
-// Unknown, and the statement continues.
-func (s *session) do(ctx context.Context, requests []request) []driver.Answer {
-	s.use(1)
-	answers := make(chan []driver.Answer, 1)
-	select {
-	case s.turn <- struct{}{}:
-		expressions := make([]string, len(requests)) // before the turn ends, so that the next caller sees these requests
-		for i, r := range requests {
-			expressions[i] = s.expression(r)
-		}
-		go func() {
-			defer s.use(-1)
-			defer func() { <-s.turn }()
-			answers <- s.exchange(requests, expressions)
-		}()
-	case <-s.ctx.Done():
-		s.use(-1)
-		return unanswered(context.Cause(s.ctx), requests)
-	case <-ctx.Done():
-		s.use(-1)
-	}
-	select {
-	case a := <-answers:
-		return a
-	case <-ctx.Done():
-		return unanswered(classifyError(context.Cause(ctx)), requests)
-	}
-}
 
 // unanswered returns the answers for requests that were not answered because of why.
 func unanswered(cause error, requests []request) []driver.Answer {
@@ -60,18 +31,23 @@ func (s *session) exchange(requests []request, expressions []string) []driver.An
 		return unanswered(err, requests)
 	}
 	answers := make([]driver.Answer, len(requests))
+	var stale []*session
 	for i, r := range requests {
 		answers[i] = s.answer(r, values[i], sent)
+		if r.dead != nil && values[i] != 0 && !slices.Contains(stale, r.dead) {
+			stale = append(stale, r.dead)
+		}
+	}
+	for _, dead := range stale {
+		s.kill(dead)
 	}
 	return answers
 }
 
 // expression returns the SQL expression for a request. It checks only now whether the
 // claim has the lock: since the request came, another claim may have got it over the same
-// connection.
+// connection. s.mu is held.
 func (s *session) expression(r request) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	switch {
 	case r.dead != nil:
 		return "IS_USED_LOCK('" + r.dead.mark + "')"
@@ -92,7 +68,6 @@ func (s *session) answer(r request, value int64, sent driver.Instant) driver.Ans
 		if value == 0 {
 			return driver.Answer{State: driver.Gone, Err: errEnded}
 		}
-		s.kill(r.dead)
 		return driver.Answer{Err: errStaleSession}
 	}
 	s.mu.Lock()
