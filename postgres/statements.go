@@ -36,8 +36,13 @@ var (
 	// setBlockParams passes the parameters of lockMode.block to lockMode.blockQuietly.
 	setBlockParams = &statement{"il_block_params", "SELECT left(set_config('interlock.key', $2, true) || " + setLockTimeout("$3", "$4") + ", 0)" + sessionGuard}
 
-	// becomeFirst takes the queue's lock for the session, if the transaction has got it.
-	becomeFirst = &statement{"il_become_first", "SELECT CASE WHEN pg_try_advisory_lock($2::bigint) THEN '" + isFirst + "' END" + sessionGuard}
+	// becomeFirst takes the queue's lock for the session, if the transaction has got it. It then
+	// sets the session's timeout, as ping does.
+	becomeFirst = &statement{"il_become_first", "SELECT CASE WHEN pg_try_advisory_lock($2::bigint) THEN '" + isFirst + "' || left(set_config($3, $4, false), 0) END" + sessionGuard}
+
+	// confirmIfFresh is ping, if its transaction is younger than freshFor.
+	confirmIfFresh = &statement{"il_confirm_if_fresh", "SELECT CASE WHEN clock_timestamp() < now() + interval '" + millis(freshFor) + " ms' THEN '" +
+		isConfirmed + "' || left(set_config($2, $3, false), 0) END" + sessionGuard}
 
 	// ping sets after how many milliseconds of silence the server ends the session.
 	ping = &statement{"il_ping", "SELECT set_config($2, $3, false)" + sessionGuard}
@@ -71,8 +76,9 @@ var (
 )
 
 const (
-	passed  = "passed" // the answer of an unlock if others were in line for the lock
-	isFirst = "first"  // the answer of becomeFirst
+	passed      = "passed"    // the answer of an unlock if others were in line for the lock
+	isFirst     = "first"     // the answer of becomeFirst
+	isConfirmed = "confirmed" // the answer of confirmIfFresh
 )
 
 // locksInTable counts the entries of the shared lock table. Fast-path and predicate locks

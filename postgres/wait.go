@@ -145,7 +145,9 @@ func (w *waiter) recordLeft(state lockState) {
 func (w *waiter) run() {
 	defer w.finish(nil)
 	seen := &holderHistory{began: driver.Now()}
-	w.awaitLocalHolder(seen)
+	if w.awaitLocalHolder(seen) {
+		return // a try is cheaper than a stay in the queue, and passes nobody there
+	}
 	for pollFirst := false; ; pollFirst = true {
 		s := w.pollUntilSession(seen, pollFirst)
 		if s == nil {
@@ -156,10 +158,12 @@ func (w *waiter) run() {
 	}
 }
 
-// awaitLocalHolder saves a connection when goroutines of one Locker take turns.
-func (w *waiter) awaitLocalHolder(seen *holderHistory) {
+// awaitLocalHolder saves a connection when goroutines of one Locker take turns. It reports
+// whether such a holder has just left.
+func (w *waiter) awaitLocalHolder(seen *holderHistory) bool {
 	holder := w.st.pool.holderOf(w.key)
-	if holder.released != nil {
+	local := holder.released != nil
+	if local {
 		ctx, cancel := context.WithTimeout(w.st.life, localWait)
 		defer cancel()
 		for ; holder.released != nil && ctx.Err() == nil && !w.isOver(); holder = w.st.pool.holderOf(w.key) {
@@ -174,6 +178,7 @@ func (w *waiter) awaitLocalHolder(seen *holderHistory) {
 	if holder.livenessKey != 0 {
 		seen.livenessKeys = []int64{holder.livenessKey}
 	}
+	return local && holder.livenessKey == 0
 }
 
 // isOver reports whether nobody needs the lock any more.

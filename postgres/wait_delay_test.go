@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/driver"
 )
 
 func TestWaitedLockSurvivesAStall(t *testing.T) {
@@ -161,4 +162,34 @@ func TestLockDelayCoversTransactions(t *testing.T) {
 	if n := countInLog(t, s, "ERROR"); n > 0 {
 		t.Errorf("%d errors in the server's log", n)
 	}
+}
+
+// The first in line may have been stopped since it asked. Only a grant that follows at once gets the TTL unconfirmed.
+func TestQuickStep_SessionTimeout(t *testing.T) {
+	t.Parallel()
+	st := storeOn(t, databaseFor(t).URL(), Options{})
+	s, err := st.pool.enter(t.Context(), time.Minute)
+	must(t, err)
+	if !s.caps.idleTimeout {
+		t.Skip("the server has no idle_session_timeout")
+	}
+	timeoutAfter := func(delay time.Duration) (confirmed bool, setting string) {
+		a := attemptOn(t, s, false)
+		a.seen.ended = driver.Now().Add(delay - lockDelay) // the server sleeps for the rest of the lock delay
+		must(t, a.quickStep())
+		s.write(&statement{"test_timeout", "SHOW " + idleTimeoutSetting})
+		must(t, s.exec())
+		confirmed, setting = a.fullTTL, s.x.rows[0]
+		a.cleanUp(false)
+		s.endWait()
+		s.leave()
+		return confirmed, setting
+	}
+	if confirmed, setting := timeoutAfter(lockDelay); confirmed || setting != "2s" {
+		t.Errorf("a late grant: confirmed %v with a timeout of %s, want unconfirmed and 2s", confirmed, setting)
+	}
+	within(t, 20*time.Second, "a prompt grant has the TTL", func() bool {
+		confirmed, setting := timeoutAfter(0)
+		return confirmed && setting == "1min"
+	})
 }

@@ -22,9 +22,12 @@ const (
 	// The sum is below the default deadlock_timeout, from which log_lock_waits logs.
 	requeuePeriod = 800 * time.Millisecond
 	requeueWindow = 100 * time.Millisecond
-	// waiterTimeout replaces the TTL of a waiter's session, until the waiter has confirmed its
-	// grant: it may have been stopped or cut off while it waited.
+	// waiterTimeout replaces the TTL of the session that is first in line, until its waiter has
+	// confirmed the grant: it may have been stopped or cut off while it waited.
 	waiterTimeout = 2 * time.Second
+	// freshFor is how long the first in line of a quick hand-off counts as running, so that its grant
+	// needs no confirmation. It is less than slice: such a request has not timed out.
+	freshFor = 100 * time.Millisecond
 	// quickWait is the longest wait that counts as a quick hand-off. Such waiters do not queue
 	// again with the others, so with a whole requeuePeriod they could overtake them every time.
 	quickWait = requeuePeriod / 2
@@ -57,6 +60,7 @@ type attempt struct {
 	borrowed bool          // the session is shared, so the stay is short
 	first    bool          // the session has the queue's lock
 	looked   bool          // the last step ended with a look at the holder
+	fullTTL  bool          // the step that got the lock has restored the session's TTL
 	answer   string        // if the session has the lock: the value for [parseToken]
 	place    *driver.Claim // if borrowed: the queue's lock, which the waiter keeps
 }
@@ -86,7 +90,7 @@ func (a *attempt) accept() bool {
 		return false
 	}
 	token, standby, err := parseToken(a.answer)
-	return err == nil && a.setIdleTimeout(a.ttl) == nil && a.finish(&claimState{s: a.s, key: a.key, token: token, standby: standby})
+	return err == nil && (a.fullTTL || a.restoreTTL() == nil) && a.finish(&claimState{s: a.s, key: a.key, token: token, standby: standby})
 }
 
 // keepPlace lets a waiter that goes back to polling stay first in line.
@@ -130,8 +134,8 @@ func (a *attempt) block() error {
 	ws.mu.Lock()
 	quick := !a.seen.looked && len(a.seen.livenessKeys) == 0 && isRecent(ws.quick, quickFor)
 	ws.mu.Unlock()
-	err := a.setIdleTimeout(min(waiterTimeout, a.ttl))
-	if err == nil && quick {
+	var err error
+	if quick {
 		err = a.quickStep()
 	}
 	timedOut := quick && a.answer == ""
@@ -165,25 +169,29 @@ func (a *attempt) lookUp(behind bool) error {
 	return err
 }
 
-// quickStep waits for both locks without a look at the holder.
+// quickStep waits for both locks without a look at the holder. Its second request is sent while the
+// lock is still held, and shows that the waiter runs.
 func (a *attempt) quickStep() error {
-	err := a.blockFor(timeout{limit: quickWait}, false)
+	err := a.blockFor(timeout{limit: quickWait}, true)
 	if err == nil && a.first {
-		err = a.blockFor(timeout{limit: slice}, false)
+		err = a.blockFor(timeout{limit: slice}, true)
 	}
 	return err
 }
 
 // step waits for one slice.
-func (a *attempt) step(t timeout) error { return a.blockFor(t, true) }
+func (a *attempt) step(t timeout) error { return a.blockFor(t, false) }
 
-// blockFor waits for the queue's lock, and with look then looks at the holder. The first in line
+// blockFor waits for the queue's lock, and unless quick then looks at the holder. The first in line
 // waits for the lock itself.
-func (a *attempt) blockFor(t timeout, look bool) error {
+func (a *attempt) blockFor(t timeout, quick bool) error {
 	quiet := !a.st.noPLpgSQL.Load()
 	if a.first {
 		a.writeTake(t, quiet)
-	} else if a.writeEnqueue(t, quiet); look {
+		if quick {
+			a.s.write(confirmIfFresh, a.s.timeoutSetting(), millis(a.ttl))
+		}
+	} else if a.writeEnqueue(t, quiet); !quick {
 		a.s.write(holdersAfter, array(a.key)) // at once, while the waiter before still has the lock
 	}
 	if t.limit > time.Second {
@@ -219,7 +227,11 @@ func (a *attempt) stopIfVacated() func() {
 func (a *attempt) writeEnqueue(t timeout, quiet bool) {
 	key := strconv.FormatInt(queueKey(a.key), 10)
 	a.writeBlock(exclusiveMode, key, t, quiet)
-	a.s.write(becomeFirst, key)
+	idle := a.ttl
+	if !a.borrowed {
+		idle = min(waiterTimeout, idle)
+	}
+	a.s.write(becomeFirst, key, a.s.timeoutSetting(), millis(idle))
 }
 
 func (a *attempt) writeTake(t timeout, quiet bool) {
@@ -259,6 +271,8 @@ func (a *attempt) exec(limit time.Duration) error {
 		case row == "", row == "f":
 		case row == isFirst:
 			a.first = true
+		case row == isConfirmed:
+			a.fullTTL = err == nil && a.answer != ""
 		case strings.Contains(row, "|"):
 			table = append(table, row)
 		default:
@@ -274,13 +288,12 @@ func (a *attempt) exec(limit time.Duration) error {
 	return err
 }
 
-// setIdleTimeout sets the silence after which the server ends a waiter's own session. It
-// needs its own transaction, since one that times out changes no setting.
-func (a *attempt) setIdleTimeout(d time.Duration) error {
+// restoreTTL ends the waiterTimeout of a waiter's own session.
+func (a *attempt) restoreTTL() error {
 	if a.borrowed {
 		return nil
 	}
-	a.s.write(ping, a.s.timeoutSetting(), millis(d))
+	a.s.write(ping, a.s.timeoutSetting(), millis(a.ttl))
 	return a.s.exec()
 }
 
@@ -305,7 +318,7 @@ func (a *attempt) cleanUp(failed bool) {
 		err = free(opUnlock, queueKey(a.key))
 	}
 	if err == nil {
-		err = a.setIdleTimeout(a.ttl)
+		err = a.restoreTTL()
 	}
 	if err != nil {
 		a.s.stop(err, false)
