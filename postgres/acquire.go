@@ -118,3 +118,18 @@ func (s *session) reserveQuota(ctx context.Context, claims []*driver.Claim) erro
 	s.mu.Unlock()
 	return nil
 }
+
+// quotaToRecheck returns for how many locks a batch of releases should check the lock table, or 0.
+// Their callers may be back at once, and would otherwise spend a round trip on it. s.mu is held.
+func (s *session) quotaToRecheck(releases int) int {
+	if releases < 2 || s.quota+releases <= s.maxQuota || s.quotaChecked.IsZero() || isRecent(s.quotaChecked, quotaMaxAge/2) {
+		return 0
+	}
+	return s.lockCount
+}
+
+// confirmQuota takes the answer to such a check. s.mu is held.
+func (s *session) confirmQuota(left string) {
+	more, _ := strconv.Atoi(left)
+	s.quota, s.quotaChecked = min(s.quota, more), driver.Now()
+}

@@ -48,7 +48,8 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 		return nil, classifyError(err)
 	}
 	s.front, s.pg = hijacked.Frontend, nil
-	s.x.params = [][]byte{[]byte(s.mark)}
+	s.x = s.newExchange()
+	s.out = s.x
 	stopUnlessOn(s.server, older)
 	st.observeServer(s.server, s.timeline)
 	s.conn.takeOver(s.onAsyncMessage)
@@ -63,7 +64,8 @@ func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string
 	mark := rand.Text()
 	s := &session{
 		st: st, ttl: ttl, mark: mark, quota: initialQuota, prepared: make(map[string]bool), locks: make(map[int64]*claimState),
-		turn: make(chan struct{}, 1), done: make(chan struct{}), terminated: make(chan struct{}),
+		turn: make(chan struct{}, 1), pipeline: pipeline{gate: make(chan struct{}, 1)},
+		done: make(chan struct{}), terminated: make(chan struct{}),
 	}
 	var refused error
 	_, err := st.dial(ctx, dialOptions{ttl: ttl, only: only, onConn: func(w *conn) { s.conn = w }, validate: func(ctx context.Context, c *pgconn.PgConn) error {

@@ -95,11 +95,11 @@ func (s *session) publishLabel(ctx context.Context, c *driver.Claim) {
 // writeUnlockLabels follows the statements that unlock for states, so that no reader sees a
 // resigning leader without its label.
 func (s *session) writeUnlockLabels(states []*claimState) {
-	guarded := s.x.guarded
+	guarded := s.out.guarded
 	for _, cs := range states {
 		if cs.label != "" && cs.op <= opHandOff {
 			s.write(unlockLabel, cs.label)
 		}
 	}
-	s.x.guarded = guarded
+	s.out.guarded = guarded
 }

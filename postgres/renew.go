@@ -55,16 +55,23 @@ func (s *session) renew(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// ping pings the server, which restarts the session's timeout.
+// ping pings the server, which restarts the session's timeout. It sends nothing if another ping
+// was sent and answered while it waited.
 func (s *session) ping(ctx context.Context) error {
-	if err := s.enter(ctx); err != nil {
-		return err
+	began := driver.Now()
+	write := func() bool {
+		s.mu.Lock()
+		answered := !s.pinged.IsZero() && began.Sub(s.pinged) < 0
+		s.mu.Unlock()
+		return !answered && s.writeQuery(ping, s.timeoutSetting(), millis(s.ttl))
 	}
-	s.mu.Lock()
-	s.alone = s.lockCount == 0
-	s.mu.Unlock()
-	s.write(ping, s.timeoutSetting(), millis(s.ttl))
-	return s.run(ctx, func(*session, error) {})
+	return s.submit(ctx, nil, write, func(s *session, err error) {
+		if err == nil {
+			s.mu.Lock()
+			s.pinged = s.x.sent
+			s.mu.Unlock()
+		}
+	})
 }
 
 func (s *session) timeoutSetting() string {

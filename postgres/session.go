@@ -12,8 +12,8 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// session is one of the Locker's connections, with its locks. One statement is under way
-// at a time, and its result is known before the next is sent.
+// session is one of the Locker's connections, with its locks. Whoever has its turn reads the
+// next answer. Others wait for the turn, or send their calls behind (session_pipeline.go).
 type session struct {
 	poolEntry
 	st          *store
@@ -30,25 +30,30 @@ type session struct {
 	conn        *conn
 	front       *pgproto3.Frontend // replaces pg once the session is configured
 
-	turn       chan struct{}   // a semaphore: one statement at a time
+	turn       chan struct{} // a semaphore: one reader at a time
+	pipeline   pipeline
 	prepared   map[string]bool // under turn: statements that the server has prepared
-	x          exchange        // under turn
+	x          *exchange       // under turn: the one whose answer comes next
+	out        *exchange       // the one that is being written, or was sent last; x unless calls are pipelined
+	skip       int             // under turn: how many answers to probeIfOverdue are still to come
 	done       chan struct{}   // closed when the session ends
 	terminated chan struct{}   // closed when the server has freed all its locks
 
 	mu           sync.Mutex
 	confirmed    driver.Instant        // when the last answered statement was sent
+	pinged       driver.Instant        // when the last answered ping was sent
 	queued       bool                  // a waiter has the turn, and may have locks that are not in locks
 	busy         bool                  // a statement is under way
 	ticks        int                   // ticks of keepAliveLoop since it was sent, less those that it may take
 	allowedTicks int                   // the ticks that the next statement may take
-	alone        bool                  // the session has no locks but those of the statement under way, so both may be given up
+	alone        bool                  // the session has no locks but those of the statements under way, so both may be given up
 	retired      bool                  // it takes no new locks, since it was silent for too long
 	abandoned    bool                  // it is left to expire
 	quota        int                   // how many locks it may take before it checks the server's lock table again
 	quotaChecked driver.Instant        // when it last checked that
 	locks        map[int64]*claimState // the locks that it has or has asked for, by number: the server would grant them again. Readers of one lock are a chain
 	lockCount    int                   // the number of claims in locks, without places
+	changing     int                   // how many of those the statements under way take or free
 	cause        error                 // why it ended; nil while it lives
 	locksFreed   bool                  // the server has freed all its locks
 	ended        driver.Instant
@@ -183,6 +188,9 @@ func (s *session) abandon() {
 	s.abandoned = true
 	s.mu.Unlock()
 }
+
+// updateAlone follows a change of the statements under way. s.mu is held.
+func (s *session) updateAlone() { s.alone = s.lockCount <= s.changing }
 
 // addLock records that the session has a lock or has asked for it. s.mu is held.
 func (s *session) addLock(cs *claimState) {

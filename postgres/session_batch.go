@@ -74,15 +74,7 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 		return
 	}
 	full := s.reserveQuota(ctx, claims)
-	err := s.enter(ctx)
-	if err == nil {
-		if s.planBatch(claims, full) {
-			s.writeLocks(s.x.claims)
-			err = s.run(ctx, (*session).applyResults)
-		} else {
-			s.leave()
-		}
-	}
+	err := s.submit(ctx, claims, func() bool { return s.writeBatch(claims, full) }, (*session).applyResults)
 	if s.err() != nil {
 		s.failClaims(ctx, claims)
 		return
@@ -126,16 +118,29 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// planBatch collects the states for the next statement, and reports whether there are any. If
-// full is not nil no locks can be taken. The caller must have the turn.
-func (s *session) planBatch(claims []*driver.Claim, full error) bool {
-	states := s.x.claims[:0]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.cause != nil { // keepAliveLoop has ended it since enter
+// writeBatch writes the statements for claims, and reports whether there are any. If full is not
+// nil no locks can be taken.
+func (s *session) writeBatch(claims []*driver.Claim, full error) bool {
+	states, recheck := s.planBatch(claims, full)
+	if len(states) == 0 {
 		return false
 	}
-	locks := 0
+	s.writeLocks(states)
+	if s.out.checksQuota = recheck > 0; s.out.checksQuota {
+		s.write(lockQuotaAfter, strconv.Itoa(recheck))
+	}
+	return true
+}
+
+// planBatch returns the states for the next statement, and the result of quotaToRecheck.
+func (s *session) planBatch(claims []*driver.Claim, full error) ([]*claimState, int) {
+	states := s.out.claims[:0]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.cause != nil { // keepAliveLoop has ended it meanwhile
+		return nil, 0
+	}
+	releases := 0
 	for _, op := range [...]driver.Op{driver.Free, driver.Take} { // in the order of the statement
 		for _, c := range claims {
 			if c.Op != op {
@@ -158,33 +163,33 @@ func (s *session) planBatch(claims []*driver.Claim, full error) bool {
 			}
 			if cs.inFlight = true; c.Op == driver.Free {
 				cs.planRelease()
+				releases++
 			} else {
 				cs.planAcquire(joined)
 				s.addLock(cs)
 			}
 			if states = append(states, cs); !cs.place {
-				locks++
+				s.changing++
 			}
 		}
 	}
-	s.alone = s.lockCount <= locks
-	s.x.claims = states
-	return len(states) > 0
+	s.updateAlone()
+	return states, s.quotaToRecheck(releases)
 }
 
 // writeLocks writes the statements that lock or unlock for states, and sorts states so that
 // unlocking comes first.
 func (s *session) writeLocks(states []*claimState) {
 	slices.SortStableFunc(states, func(a, b *claimState) int { return int(a.op) - int(b.op) })
-	s.x.claims = states
+	s.out.claims = states
 	for len(states) > 0 {
 		do, n := states[0].op, 1
 		for n < len(states) && states[n].op == do {
 			n++
 		}
-		s.x.addEach(states[:n], func(cs *claimState) int64 { return cs.key })
+		s.out.addEach(states[:n], func(cs *claimState) int64 { return cs.key })
 		if do > opLeaveShared {
-			s.x.addEach(states[:n], func(cs *claimState) int64 { return cs.queueKey })
+			s.out.addEach(states[:n], func(cs *claimState) int64 { return cs.queueKey })
 		}
 		if n == 1 {
 			s.bind(opStatements[do].one)
@@ -193,7 +198,7 @@ func (s *session) writeLocks(states []*claimState) {
 		}
 		states = states[n:]
 	}
-	s.writeUnlockLabels(s.x.claims)
+	s.writeUnlockLabels(s.out.claims)
 }
 
 // addEach adds a parameter: a number, or an array of numbers for several states.
@@ -217,6 +222,10 @@ func (x *exchange) addEach(states []*claimState, number func(*claimState) int64)
 // session's turn.
 func (s *session) applyResults(err error) {
 	states, rows := s.x.claims, s.x.rows
+	room := ""
+	if err == nil && s.x.checksQuota {
+		rows, room = rows[:len(rows)-1], rows[len(rows)-1]
+	}
 	if err == nil && len(rows) != len(states) {
 		err = fmt.Errorf("unexpected reply: got %d rows, want %d", len(rows), len(states))
 	}
@@ -250,16 +259,22 @@ func (s *session) applyResults(err error) {
 		if !stays {
 			cs.planRelease()
 			free = append(free, cs)
+		} else if !cs.place {
+			s.changing--
 		}
 		if cs.abandoned {
 			abandoned = append(abandoned, cs)
 		}
+	}
+	if s.updateAlone(); room != "" {
+		s.confirmQuota(room)
 	}
 	s.mu.Unlock()
 	if passedOn != nil {
 		s.st.waiters.recordPassed(passedOn.key)
 	}
 	if len(free) > 0 {
+		s.drainPipeline()
 		s.writeLocks(free)
 		if err := s.exec(); err != nil {
 			s.stop(err, false)
@@ -267,7 +282,9 @@ func (s *session) applyResults(err error) {
 		}
 		s.mu.Lock()
 		for _, cs := range free {
-			s.removeLock(cs)
+			if s.removeLock(cs); !cs.place {
+				s.changing--
+			}
 		}
 		s.mu.Unlock()
 	}

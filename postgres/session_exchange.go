@@ -16,7 +16,7 @@ import (
 )
 
 // exchange is what is under way: a statement, or several that the server carries out as
-// one. It has the memory for that, and belongs to whoever has the session's turn. If the
+// one. It has the memory for that, and belongs to its sender until the end of its turn. If the
 // caller leaves early, that is the goroutine that reads the rest of the answer, and the
 // caller must no longer use it.
 type exchange struct {
@@ -30,7 +30,16 @@ type exchange struct {
 	rows    []string // the first value of each; "" for NULL
 	err     error    // from the server
 	probed  bool     // probeIfOverdue has sent a Sync after it
-	skip    int      // how many answers to such Syncs are still to come
+
+	checksQuota bool          // for a batch of locks: lockQuotaAfter follows them
+	size        int           // of its statements in bytes, roughly
+	turn        chan struct{} // a full semaphore, which leave empties to pass the session's turn to it
+}
+
+func (s *session) newExchange() *exchange {
+	x := &exchange{params: [][]byte{[]byte(s.mark)}, turn: make(chan struct{}, 1)}
+	x.turn <- struct{}{}
+	return x
 }
 
 // run lets the server carry out what was written. The caller must have the turn, which ends
@@ -38,7 +47,11 @@ type exchange struct {
 // errUnanswered, and the rest happens later: a statement cannot be cancelled safely, and
 // closing the connection would free all its locks. If the session ends, onResult is not called.
 func (s *session) run(ctx context.Context, onResult func(*session, error)) error {
-	err := s.send()
+	return s.read(ctx, s.send(), onResult)
+}
+
+// read is the part of run that follows the sending, whose error is err.
+func (s *session) read(ctx context.Context, err error, onResult func(*session, error)) error {
 	if err == nil {
 		err = s.receive(ctx)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -73,19 +86,22 @@ func (s *session) exec() error {
 // rows carries out a statement that changes nothing, and returns the first value of each
 // row.
 func (s *session) rows(ctx context.Context, st *statement, params ...string) ([]string, error) {
-	if err := s.enter(ctx); err != nil {
-		return nil, err
-	}
-	s.mu.Lock()
-	s.alone = s.lockCount == 0
-	s.mu.Unlock()
-	s.write(st, params...)
+	write := func() bool { return s.writeQuery(st, params...) }
 	var values []string
 	var refused error
-	if err := s.run(ctx, func(s *session, err error) { values, refused = slices.Clone(s.x.rows), err }); err != nil {
+	if err := s.submit(ctx, nil, write, func(s *session, err error) { values, refused = slices.Clone(s.x.rows), err }); err != nil {
 		return nil, err // onResult may still write to values
 	}
 	return values, refused
+}
+
+// writeQuery writes, for submit, a statement that changes no lock.
+func (s *session) writeQuery(st *statement, params ...string) bool {
+	s.mu.Lock()
+	s.updateAlone()
+	s.mu.Unlock()
+	s.write(st, params...)
+	return true
 }
 
 // value is rows for a statement with one row.
@@ -97,44 +113,58 @@ func (s *session) value(ctx context.Context, st *statement, params ...string) (s
 	return all[0], nil
 }
 
-// enter waits for the session's turn, which leave ends.
+// enter waits for the session's turn, which leave ends. No answer is outstanding then.
 func (s *session) enter(ctx context.Context) error {
-	var cause error
+	if err := s.await(ctx, s.pipeline.gate); err != nil {
+		return err
+	}
+	defer func() { <-s.pipeline.gate }()
+	return s.takeTurn(ctx)
+}
+
+// takeTurn is enter for a caller that has the pipeline's gate.
+func (s *session) takeTurn(ctx context.Context) error {
+	if err := s.await(ctx, s.turn); err != nil {
+		return err
+	}
+	if cause := s.err(); cause != nil {
+		s.leave()
+		return fmt.Errorf("%w: %w", driver.ErrUnavailable, cause)
+	}
+	return nil
+}
+
+// await acquires a semaphore, unless ctx or the session ends first, or the server is silent.
+func (s *session) await(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
-	case s.turn <- struct{}{}:
+	case semaphore <- struct{}{}:
+		return nil
 	default:
-		look := time.NewTicker(s.tick())
-		defer look.Stop()
-		for entered := false; !entered && cause == nil; {
-			select {
-			case s.turn <- struct{}{}:
-				entered = true
-			case <-s.done:
-				cause = s.err()
-			case <-ctx.Done():
-				cause = ctx.Err()
-			case <-look.C:
-				if s.isSilent() {
-					cause = errTimeout
-				}
+	}
+	look := time.NewTicker(s.tick())
+	defer look.Stop()
+	var cause error
+	for cause == nil {
+		select {
+		case semaphore <- struct{}{}:
+			return nil
+		case <-s.done:
+			cause = s.err()
+		case <-ctx.Done():
+			cause = ctx.Err()
+		case <-look.C:
+			if s.isSilent() {
+				cause = errTimeout
 			}
 		}
-	}
-	if cause == nil {
-		if cause = s.err(); cause == nil {
-			return nil
-		}
-		s.leave()
 	}
 	return fmt.Errorf("%w: %w", driver.ErrUnavailable, cause)
 }
 
-func (s *session) leave() { <-s.turn }
-
-// write writes a statement, which run sends. It needs the turn.
+// write writes a statement, which run sends. It needs the turn, or to be called by submit.
 func (s *session) write(st *statement, params ...string) {
 	for _, p := range params {
-		s.x.add(append(s.x.text, p...))
+		s.out.add(append(s.out.text, p...))
 	}
 	s.bind(st)
 }
@@ -148,7 +178,7 @@ func (x *exchange) add(text []byte) {
 // bind writes a statement with the added parameters. A statement that takes or frees locks
 // also has the session's mark as its first parameter.
 func (s *session) bind(st *statement) {
-	x := &s.x
+	x := s.out
 	s.prepare(st)
 	x.bind.PreparedStatement, x.bind.Parameters = st.name, x.params
 	if x.guarded = strings.HasSuffix(st.sql, sessionGuard); !x.guarded {
@@ -156,12 +186,13 @@ func (s *session) bind(st *statement) {
 	}
 	s.front.SendBind(&x.bind)
 	s.front.SendExecute(&pgproto3.Execute{})
+	x.size += len(x.text) + 128
 	x.params, x.text = x.params[:1], x.text[:0]
 }
 
 // prepare has the server know a statement.
 func (s *session) prepare(st *statement) {
-	if s.prepared[st.name] || slices.Contains(s.x.parsed, st.name) {
+	if s.prepared[st.name] || slices.Contains(s.out.parsed, st.name) {
 		return
 	}
 	sql := st.sql
@@ -172,16 +203,25 @@ func (s *session) prepare(st *statement) {
 		sql = strings.Replace(sql, emitLSN, emitVerifiedLSN, 1)
 	}
 	s.front.SendParse(&pgproto3.Parse{Name: st.name, Query: sql})
-	s.x.parsed = append(s.x.parsed, st.name)
+	s.out.parsed = append(s.out.parsed, st.name)
 }
 
+// send sends what the caller with the turn has written.
 func (s *session) send() error {
+	s.expectAnswer()
+	return s.flush()
+}
+
+func (s *session) expectAnswer() {
 	s.mu.Lock()
 	s.busy, s.ticks, s.allowedTicks = true, -s.allowedTicks, 0
 	s.mu.Unlock()
 	s.conn.begin(false)
+}
+
+func (s *session) flush() error {
 	s.front.SendSync(&pgproto3.Sync{})
-	s.x.rows, s.x.err, s.x.sent = s.x.rows[:0], nil, driver.Now()
+	s.out.rows, s.out.err, s.out.sent = s.out.rows[:0], nil, driver.Now()
 	return s.front.Flush()
 }
 
@@ -189,7 +229,7 @@ func (s *session) send() error {
 // server is silent for too long, it returns os.ErrDeadlineExceeded, and can be called
 // again.
 func (s *session) receive(ctx context.Context) error {
-	x := &s.x
+	x := s.x
 	for {
 		m, err := s.front.Receive()
 		if errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil && !s.isSilent() {
@@ -219,12 +259,12 @@ func (s *session) receive(ctx context.Context) error {
 				return x.err // the session ends
 			}
 		case *pgproto3.ReadyForQuery:
-			if x.skip > 0 {
-				x.skip--
+			if s.skip > 0 {
+				s.skip--
 				continue
 			}
 			if x.probed {
-				x.probed, x.skip = false, 1
+				x.probed, s.skip = false, 1
 			}
 			x.parsed = nil // after an error some may not have been
 			return nil
@@ -239,10 +279,15 @@ func (s *session) probeIfOverdue() error {
 	s.mu.Lock()
 	alone := s.alone
 	s.mu.Unlock()
-	if alone || s.x.probed || isRecent(s.x.sent, maxTick) {
+	if alone || isRecent(s.x.sent, maxTick) {
 		return nil
 	}
-	s.x.probed = true
+	s.pipeline.mu.Lock()
+	defer s.pipeline.mu.Unlock()
+	if s.out.probed {
+		return nil
+	}
+	s.out.probed = true
 	s.front.SendSync(&pgproto3.Sync{})
 	return s.front.Flush()
 }
@@ -270,7 +315,7 @@ func (s *session) receiveBlocking() error {
 
 // finish records that a statement was answered, or ends the session after an error.
 func (s *session) finish(err error) error {
-	x := &s.x
+	x := s.x
 	if err == nil && (x.err == nil && x.guarded && len(x.rows) == 0 || isCode(x.err, "26000")) { // another client's session does not know our statements
 		err = errPooler
 		s.st.poolerVerified.Store(false)           // the pooler's mode has changed
@@ -306,7 +351,7 @@ func (s *session) onAsyncMessage() {
 		case *pgproto3.ErrorResponse:
 			err = pgconn.ErrorResponseToPgError(m)
 		case *pgproto3.ReadyForQuery:
-			s.x.skip = max(s.x.skip-1, 0)
+			s.skip = max(s.skip-1, 0)
 		}
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded): // no more messages

@@ -18,6 +18,7 @@ type store struct {
 	config         func(context.Context) (*pgconn.Config, error)
 	caps           capabilities
 	opened         bool // the first session has set caps
+	pooled         bool // it was behind a pooler
 	warnings       []string
 	pool           sessionPool
 	waiters        waiters
@@ -55,7 +56,7 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 		st.dialer.shared.Close()
 		return nil, classifyOpenError(err)
 	}
-	st.caps, st.opened = s.caps, true
+	st.caps, st.pooled, st.opened = s.caps, s.pooled, true
 	if cause := st.caps.noTokens; cause != nil && !isCode(cause, walHidden) { // that is Aurora's default
 		st.warnings = []string{"fencing tokens are unavailable: " + cause.Error()}
 	}
@@ -100,12 +101,20 @@ func (st *store) Traits() driver.Traits {
 		Slack:  slack,
 		Prompt: true,
 		Batch:  256,
-		Calls:  2, // they share a session, so one would be fastest; but a call may have to wait for another session
+		Calls:  1, // they share a session, whose statements the server carries out one by one
 	}
 	if st.caps.idleTimeout {
 		t.Ends = driver.EndsClock
 	}
 	return t
+}
+
+// MaxCalls returns how many calls may be under way if the round trip is long.
+func (st *store) MaxCalls() int {
+	if st.pooled { // calls are not pipelined
+		return 1
+	}
+	return maxCalls
 }
 
 // Warnings implements [driver.Warner].

@@ -1,0 +1,185 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+)
+
+// pipelined is a session whose Takes have reached the server, while the proxy holds their answers.
+type pipelined struct {
+	admin   *pgxpool.Pool
+	proxy   *faultproxy.Proxy
+	st      *store
+	s       *session
+	claims  []*expect.Claim
+	cancels []context.CancelFunc
+	results []chan error
+}
+
+// pipelineTakes sends a Take for each name, in a call of its own. The name "rival" is held by
+// another session, and a Take of "failing" fails after it has got the lock.
+func pipelineTakes(t *testing.T, names ...string) *pipelined {
+	t.Helper()
+	server := databaseFor(t)
+	proxy, url := via(t, server)
+	p := &pipelined{admin: poolOf(t, server.URL()), proxy: proxy, st: storeOn(t, url, Options{})}
+	t.Cleanup(func() { proxy.SetMode(faultproxy.Pass) })
+	expect.Take(t, storeOn(t, server.URL(), Options{}), "rival")
+	p.s = expect.Take(t, p.st, "kept").Data.(*claimState).s
+	must(t, p.s.ping(t.Context())) // no call is sent behind a statement that is not prepared
+	_, err := p.s.value(t.Context(), &statement{opStatements[opTryFenced].one.name, "SELECT 1 / (NOT pg_try_advisory_lock($2::bigint))::int, $3::bigint" + sessionGuard}, "1", "1")
+	if !isCode(err, "22012") {
+		t.Fatalf("the failing statement: %v", err)
+	}
+	proxy.SetMode(faultproxy.HoldReplies)
+	p.s.mu.Lock()
+	p.s.quota = len(names)
+	p.s.ticks, p.s.allowedTicks = -100, 100 // the session does not count as silent, however slow the test is
+	p.s.mu.Unlock()
+	for _, name := range names {
+		c, result := expect.NewClaim(p.st, name), make(chan error, 1)
+		c.Fenced = name == "failing"
+		ctx, cancel := context.WithCancel(t.Context())
+		p.claims, p.cancels, p.results = append(p.claims, c), append(p.cancels, cancel), append(p.results, result)
+		go func() { result <- c.Take(ctx) }()
+		waitsFor(t, p.admin, name, 1)
+	}
+	return p
+}
+
+func TestPipeline_EachCallGetsItsAnswer(t *testing.T) {
+	t.Parallel()
+	p := pipelineTakes(t, "a", "rival", "b")
+	p.proxy.SetMode(faultproxy.Pass)
+	for i, want := range []error{nil, expect.ErrHeld, nil} {
+		if err := receive(t, p.results[i]); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", p.claims[i].Name, err, want)
+		}
+	}
+	expect.Free(t, p.claims[0])
+	expect.Free(t, p.claims[2])
+}
+
+func TestPipeline_CallFails(t *testing.T) {
+	t.Parallel()
+	p := pipelineTakes(t, "a", "failing", "b")
+	p.proxy.SetMode(faultproxy.Pass)
+	if err := receive(t, p.results[1]); !isCode(err, "22012") {
+		t.Errorf("the failing call: %v", err)
+	}
+	waitsFor(t, p.admin, "failing", 0)
+	for _, i := range []int{0, 2} {
+		must(t, receive(t, p.results[i]))
+		expect.Free(t, p.claims[i])
+	}
+}
+
+func TestPipeline_CallersLeave(t *testing.T) {
+	t.Parallel()
+	p := pipelineTakes(t, "first", "second", "stays")
+	for i := range 2 {
+		p.cancels[i]()
+		if err := receive(t, p.results[i]); !errors.Is(err, errUnanswered) {
+			t.Errorf("a cancelled Take: %v", err)
+		}
+		_ = p.claims[i].Free(t.Context())
+	}
+	p.proxy.SetMode(faultproxy.Pass)
+	must(t, receive(t, p.results[2]))
+	waitsFor(t, p.admin, "first", 0)
+	waitsFor(t, p.admin, "second", 0)
+	expect.Free(t, p.claims[2])
+}
+
+func TestPipeline_SessionEnds(t *testing.T) {
+	t.Parallel()
+	p := pipelineTakes(t, "a", "b", "c")
+	p.proxy.Cut()
+	p.proxy.SetMode(faultproxy.Pass)
+	for i, c := range p.claims {
+		if err := receive(t, p.results[i]); !errors.Is(err, driver.ErrUnavailable) {
+			t.Errorf("%s: %v, want %v", c.Name, err, driver.ErrUnavailable)
+		}
+		within(t, 15*time.Second, "the claim is gone", func() bool { return c.Free(t.Context()) == nil })
+		waitsFor(t, p.admin, c.Name, 0)
+	}
+}
+
+// Readers and writers of a few names overlap on two sessions, and many give up before their answer.
+func TestPipeline_SameNames(t *testing.T) {
+	t.Parallel()
+	server := databaseFor(t)
+	stores := [...]*store{storeOn(t, server.URL(), Options{}), storeOn(t, server.URL(), Options{})}
+	const writer = 1000
+	var holders [6]atomic.Int64
+	var grants atomic.Int64
+	var wg sync.WaitGroup
+	for g := range 16 {
+		wg.Go(func() {
+			for range 60 {
+				n, weight := rand.N(len(holders)), int64(writer)
+				c := expect.NewClaim(stores[g%2], fmt.Sprint(n))
+				if c.Queue = true; rand.N(2) == 0 {
+					c.Others, weight = driver.Any, 1
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{rand.N(time.Millisecond), time.Minute}[rand.N(2)])
+				if c.Take(ctx) == nil {
+					grants.Add(1)
+					if sum := holders[n].Add(weight); sum > writer {
+						t.Errorf("a writer of %q is not alone", c.Name)
+					}
+					_ = c.Renew(ctx)
+					holders[n].Add(-weight)
+				}
+				cancel()
+				for end := time.Now().Add(20 * time.Second); c.Free(t.Context()) != nil && time.Now().Before(end); {
+					time.Sleep(time.Millisecond)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if grants.Load() == 0 {
+		t.Error("no lock was granted")
+	}
+	admin := poolOf(t, server.URL())
+	for n := range holders {
+		waitsFor(t, admin, fmt.Sprint(n), 0)
+	}
+}
+
+func TestRelease_RechecksQuota(t *testing.T) {
+	t.Parallel()
+	st := storeOn(t, databaseFor(t).URL(), Options{})
+	claims := make([]*driver.Claim, 64)
+	for i := range claims {
+		claims[i] = &expect.NewClaim(st, fmt.Sprint(i)).Claim
+	}
+	st.Do(t.Context(), claims)
+	s := claims[0].Data.(*claimState).s
+	s.mu.Lock()
+	s.quotaChecked = s.quotaChecked.Add(-quotaMaxAge)
+	s.mu.Unlock()
+	for _, c := range claims {
+		c.Op = driver.Free
+	}
+	before := driver.Now()
+	st.Do(t.Context(), claims)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lockCount > 0 || s.quota < len(claims) || s.quotaChecked.Sub(before) < 0 {
+		t.Errorf("%d locks and a quota of %d, checked %v after the release began", s.lockCount, s.quota, s.quotaChecked.Sub(before))
+	}
+}
