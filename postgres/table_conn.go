@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +20,11 @@ import (
 
 // cancelTimeout bounds a cancel request, during which its connection still counts for the pool.
 const cancelTimeout = time.Second
+
+// indexPlans makes a session look rows up in the index. A prepared statement keeps its plan, and one
+// made for a small table would go on scanning it as it grows. The scans that remain then seem so
+// expensive that they would be compiled.
+const indexPlans = "set_config('enable_seqscan', 'off', false), set_config('jit', 'off', false)"
 
 // tableLoginKey marks the context of a login. pgx dials with another one to cancel a statement.
 type tableLoginKey struct{}
@@ -167,12 +171,12 @@ func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 	config.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		ctx, cancel := context.WithTimeout(ctx, callbackTimeout)
 		defer cancel()
-		row, err := queryRow(ctx, conn, "SELECT pg_backend_pid()")
+		row, err := queryRow(ctx, conn, fmt.Sprintf("SELECT %s WHERE pg_backend_pid() = %d", indexPlans, conn.PID()))
 		if err != nil {
 			return err
 		}
 		c.mode = pgx.QueryExecModeExec
-		if len(row) == 1 && string(row[0]) == strconv.FormatUint(uint64(conn.PID()), 10) {
+		if len(row) > 0 {
 			c.mode = pgx.QueryExecModeCacheStatement
 			direct.Store(true)
 		}

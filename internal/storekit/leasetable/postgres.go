@@ -30,13 +30,13 @@ func arrayOf[T any](items []T, element func(T) string) string {
 
 func arrayOfKeys(keys []string) string { return arrayOf(keys, func(key string) string { return key }) }
 
-// postgresRead returns the statement of ReadOrCreate. OFFSET 0 makes it look each name up in the index.
+// postgresRead returns the statement of ReadOrCreate.
 //
 // New rows are inserted in order, so that two batches cannot deadlock. They are kept for an hour,
 // rounded as package lease does. Their commit does not wait for the disk or a standby: the write
 // that takes the lock does, and covers all commits before it.
 func (t *table) postgresRead(keys, wanted []string) (string, []any) {
-	found := "SELECT t.* FROM unnest(" + textArray + ") k (name), LATERAL (SELECT name, version, record FROM " + t.quoted + " WHERE name = k.name OFFSET 0) t"
+	found := "SELECT name, version, record FROM " + t.quoted + " WHERE name = ANY (" + textArray + "::text[])"
 	server := "SELECT " + t.readOnlyIf + " AS read_only"
 	read := "SELECT COALESCE(name, ''), COALESCE(version, 0), COALESCE(record, ''), " + t.dialect.now + ", read_only FROM server LEFT JOIN found ON true"
 	with := "WITH server AS (" + server + "), found AS (" + found + ")"
@@ -54,13 +54,13 @@ func (t *table) postgresRead(keys, wanted []string) (string, []any) {
 // updateBatch updates rows of Postgres in one commit. It waits for none of them, so two batches
 // cannot deadlock. The last SELECT finds the rows that were skipped: it sees them as they were before.
 func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
+	const match = "t.name = ANY (ARRAY(SELECT name FROM c)) AND t.name = c.name AND t.version = c.old" // ANY spares a join the whole index
 	statement := fmt.Sprintf(`WITH c (next, keep_until, record, name, old) AS (SELECT * FROM unnest(%s, %[1]s, %s, %[2]s, %[1]s)),
-		locked AS MATERIALIZED (SELECT c.* FROM c, LATERAL (SELECT FROM %[3]s WHERE name = c.name AND version = c.old FOR UPDATE SKIP LOCKED) t WHERE NOT %s),
-		updated AS (UPDATE %[3]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c
-			WHERE t.name = c.name AND t.version = c.old%[5]s RETURNING t.name)
-		SELECT name, true FROM updated UNION ALL SELECT name, false FROM (SELECT * FROM c WHERE name NOT IN (SELECT name FROM updated)) c,
-			LATERAL (SELECT FROM %[3]s WHERE name = c.name AND version = c.old OFFSET 0) t`,
-		bigintArray, textArray, t.quoted, t.readOnlyIf, durableCommit)
+		locked AS (SELECT c.* FROM %[3]s t, c WHERE %[6]s AND NOT %[4]s FOR UPDATE OF t SKIP LOCKED),
+		updated AS (UPDATE %[3]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c WHERE %[6]s%[5]s RETURNING t.name)
+		SELECT name, true FROM updated UNION ALL SELECT c.name, false FROM %[3]s t, c
+			WHERE t.name = ANY (ARRAY(SELECT name FROM c EXCEPT SELECT name FROM updated)) AND t.name = c.name AND t.version = c.old`,
+		bigintArray, textArray, t.quoted, t.readOnlyIf, durableCommit, match)
 	args := []any{
 		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.next, 10) }),
 		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.KeepUntil.Unix(), 10) }),
