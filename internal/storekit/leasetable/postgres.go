@@ -36,19 +36,23 @@ func arrayOfKeys(keys []string) string { return arrayOf(keys, func(key string) s
 // rounded as package lease does. Their commit does not wait for the disk or a standby: the write
 // that takes the lock does, and covers all commits before it.
 func (t *table) postgresRead(keys, wanted []string) (string, []any) {
-	found := "SELECT name, version, record FROM " + t.quoted + " WHERE name = ANY (" + textArray + "::text[])"
-	server := "SELECT " + t.readOnlyIf + " AS read_only"
-	read := "SELECT COALESCE(name, ''), COALESCE(version, 0), COALESCE(record, ''), " + t.dialect.now + ", read_only FROM server LEFT JOIN found ON true"
-	with := "WITH server AS (" + server + "), found AS (" + found + ")"
-	if len(wanted) == 0 {
-		return with + " " + read, []any{arrayOfKeys(keys)}
+	match, args := "= ?", []any{keys[0]} // the statement for one key takes the server a third less time
+	if len(keys) > 1 {
+		match, args = "= ANY ("+textArray+"::text[])", []any{arrayOfKeys(keys)}
 	}
-	return fmt.Sprintf(`%s, created AS (INSERT INTO %s (name, version, keep_until, record)
-			SELECT name, ?::bigint, (%s / 600000000 + 7) * 600, '' FROM unnest(%s) w (name)
-			WHERE name NOT IN (SELECT name FROM found) AND NOT (SELECT read_only FROM server) ORDER BY name COLLATE "C"
-			ON CONFLICT DO NOTHING RETURNING name, version, record, %[3]s, set_config('synchronous_commit', 'off', true) = '')
-		%[5]s UNION ALL SELECT * FROM created`, with, t.quoted, t.dialect.now, textArray, read),
-		[]any{arrayOfKeys(keys), rand.Int64(), arrayOfKeys(wanted)}
+	found := "WITH found AS (SELECT name, version, record, " + t.readOnlyIf + " AS read_only FROM (SELECT) one LEFT JOIN " + t.quoted + " ON name " + match + ")"
+	read := " SELECT COALESCE(name, ''), COALESCE(version, 0), COALESCE(record, ''), " + t.dialect.now + ", read_only FROM found"
+	if len(wanted) == 0 {
+		return found + read, args
+	}
+	missing, arg := "?::text FROM found WHERE name IS NULL AND NOT read_only", wanted[0]
+	if len(keys) > 1 {
+		missing, arg = "key FROM unnest("+textArray+`) key WHERE NOT EXISTS (SELECT FROM found WHERE name = key)
+			AND NOT (SELECT read_only FROM found LIMIT 1) ORDER BY key COLLATE "C"`, arrayOfKeys(wanted)
+	}
+	return found + ", created AS (INSERT INTO " + t.quoted + " (version, keep_until, record, name) SELECT ?::bigint, (" + t.dialect.now +
+		" / 600000000 + 7) * 600, '', " + missing + " ON CONFLICT DO NOTHING RETURNING name, version, record, " + t.dialect.now +
+		", set_config('synchronous_commit', 'off', true) = '')" + read + " UNION ALL SELECT * FROM created", append(args, rand.Int64(), arg)
 }
 
 // updateBatch updates rows of Postgres in one commit. It waits for none of them, so two batches

@@ -125,6 +125,7 @@ func (t *table) bind(statement string, args []any) (string, []any) {
 		return statement, args
 	}
 	var b strings.Builder
+	b.Grow(len(statement) + 2*len(args))
 	for i, arg := range args {
 		var before string
 		before, statement, _ = strings.Cut(statement, "?")
