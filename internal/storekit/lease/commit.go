@@ -111,8 +111,8 @@ func (s *Store) snapshots(ctx context.Context, updates []*update) ([]Snapshot, e
 		return s.backend.Read(ctx, keys)
 	}
 	snapshots, err := s.creator.ReadOrCreate(ctx, keys, wanted)
-	// Also after an error: unused records may have filled the storage.
-	if err != nil || slices.ContainsFunc(snapshots, func(s Snapshot) bool { return s.Version != "" && s.Data == "" }) {
+	// Also after an error other than a timeout: unused records may have filled the storage.
+	if err != nil && ctx.Err() == nil || slices.ContainsFunc(snapshots, func(s Snapshot) bool { return s.Version != "" && s.Data == "" }) {
 		s.sweeps.start()
 	}
 	return snapshots, err
