@@ -59,13 +59,14 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 // batchSize is the most locks that one statement names.
 const batchSize = 64
 
-// Traits implements [driver.Store].
+// Traits implements [driver.Store]. A session has one statement under way at a time, so a second
+// call would only split the callers into groups that wait for each other.
 func (s *Store) Traits() driver.Traits {
 	return driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "mysql", Ends: driver.EndsClock,
 		MinTTL: time.Second, MaxTTL: 24 * time.Hour,
 		Survives: driver.FaultClock, Slots: true, NumberedSlots: true,
-	}, Tied: true, Slack: 50 * time.Millisecond, Batch: batchSize, Calls: 2, TTLStep: time.Second}
+	}, Tied: true, Slack: 50 * time.Millisecond, TTLStep: time.Second, Prompt: true, Batch: batchSize, Calls: 1}
 }
 
 // Do implements [driver.Store]. All requests for a session are one statement.
