@@ -28,9 +28,7 @@ func (st *store) prepareAcquire(ctx context.Context, c *driver.Claim) bool {
 		p = st.newClaimState(c, l)
 		c.Data = p
 	}
-	// If there is a lease for waiting keys, a place in the queue costs no extra request.
-	last := st.lastWaitLease.Load()
-	if p.wait == nil && (p.queues || c.Queue && last != nil && !last.isExpired() && last.age() < last.ttl/2) {
+	if p.wait == nil && (p.queues || c.Queue && st.queuesAtOnce()) {
 		l, err := st.waitLeases.Enter(ctx, waitTTL)
 		if err != nil {
 			p.handleError(c, classifyError(err))
@@ -39,7 +37,23 @@ func (st *store) prepareAcquire(ctx context.Context, c *driver.Claim) bool {
 		p.beginWait(l)
 		st.lastWaitLease.Store(l)
 	}
+	// Package lock would renew a grant this old, with a keep-alive and a read. The transaction
+	// that takes the lock confirms a keep-alive too, which saves the read.
+	if (p.first || p.watch.sawDelete()) && p.lock.age() > p.ttl/8 {
+		_, _ = st.usable(ctx, p.lock, false) // after an error package lock renews the grant
+	}
 	return true
+}
+
+// maxUncontended is after how many free locks in a row a store expects the next to be free too.
+const maxUncontended = 8
+
+// queuesAtOnce reports whether a claim's first transaction should also ask for a place in the
+// queue. That saves a request if the lock is held and there is a lease for waiting keys, but
+// makes the transaction several times larger.
+func (st *store) queuesAtOnce() bool {
+	last := st.lastWaitLease.Load()
+	return st.uncontended.Load() < maxUncontended && last != nil && !last.isExpired() && last.age() < last.ttl/2
 }
 
 // acquireTxn takes the lock if no other claim is before this one. A claim without a place takes
@@ -114,6 +128,7 @@ func (p *claimState) handleAcquire(ctx context.Context, st *store, c *driver.Cla
 	if res.parts[i].Responses[0].GetResponsePut() != nil {
 		if p.rev == 0 {
 			p.rev = res.rev
+			st.uncontended.Add(1)
 		}
 		p.got = res.rev
 		if slot.Is(p.others) && p.chooseSlot(res.parts[i].Responses[1].GetResponseRange().Kvs) {
@@ -161,6 +176,7 @@ func (p *claimState) handleAcquire(ctx context.Context, st *store, c *driver.Cla
 		c.State = driver.Held
 	default:
 		c.State = driver.Queued
+		st.uncontended.Store(0)
 		p.rev, p.seen, p.many = v.own.CreateRevision, res.rev, p.many || v.cut
 		if p.first = fits && !v.cut; fits {
 			if slot.Is(p.others) {

@@ -30,6 +30,7 @@ type store struct {
 	lockLeases    *leases
 	waitLeases    *leases // of waiting keys
 	lastWaitLease atomic.Pointer[lease]
+	uncontended   atomic.Int64 // how many locks were free since a claim last had a place in a queue
 
 	term       atomic.Uint64 // the raft term of the last answer
 	keys       keyCache
@@ -131,6 +132,10 @@ func (st *store) Traits() driver.Traits {
 		Calls:   1, // requests that come meanwhile wait for the servers' disks anyway
 	}
 }
+
+// MaxCalls returns how many calls may be under way to distant servers. gRPC sends them over
+// one connection.
+func (*store) MaxCalls() int { return 32 }
 
 // Do implements [driver.Store]. One transaction takes or frees the locks of all claims.
 // Another follows for claims that the first could not settle. The Data of a claim that has
