@@ -60,9 +60,7 @@ func (p *claimState) leave() {
 	p.left.Do(func() {
 		p.setWatcher(nil)
 		p.s.removeLock(p)
-		if p.madeParent {
-			p.s.pruneLater(p.parent)
-		}
+		p.s.pruneLater(p.parent, p.madeParent)
 		p.s.pool.Leave(p.s)
 		p.s.st.unreserve(p.s.pool, p.size)
 	})

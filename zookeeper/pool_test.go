@@ -85,6 +85,21 @@ func TestExtraSession_EndsAfterItsDeletions(t *testing.T) {
 	}
 }
 
+func TestPrune_ReusedContainerWaits(t *testing.T) {
+	t.Parallel()
+	s := &session{client: &client{st: new(store), done: make(chan struct{})}}
+	close(s.done) // so that only the test takes containers
+	s.pruneLater("/once", true)
+	s.pruneLater("/twice", true)
+	s.pruneLater("/twice", false)
+	s.pruneLater("/of another", false)
+	for round, want := range []string{"/once", "/twice", ""} {
+		if got := strings.Join(s.takeContainers(true), " "); got != want {
+			t.Errorf("round %d deletes %q, want %q", round, got, want)
+		}
+	}
+}
+
 // With one connection each, as many processes can run as maxClientCnxns allows.
 func TestOneConnectionIsEnough(t *testing.T) {
 	t.Parallel()

@@ -3,7 +3,6 @@ package zookeeper
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -63,22 +62,30 @@ func (p *claimState) free(ctx context.Context) (driver.State, error) {
 }
 
 // By default the servers remove only 10,000 empty containers a minute, so a session deletes
-// those that it created. The delay saves a busy name from creating its container each time.
+// those that it created. The delay saves a busy name from creating its container again.
 const (
 	pruneDelay = 2 * time.Second
 	pruneBatch = 256 // renewals wait behind one batch at most
 )
 
-// pruneLater schedules the deletion of a container.
-func (s *session) pruneLater(container string) {
+// pruneLater schedules the deletion of a container that the session has just used and
+// created. If it has used the container again, the deletion is put off.
+func (s *session) pruneLater(container string, created bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if _, reused := s.containers[container]; reused || created {
+		s.schedulePrune(container, reused)
+	}
+}
+
+// schedulePrune adds a container to the next call of prune. s.mu is held.
+func (s *session) schedulePrune(container string, reused bool) {
 	if s.containers == nil {
-		s.containers = make(map[string]struct{})
+		s.containers = make(map[string]bool)
 		s.prunes.Add(1)
 		s.st.bg.Go(s.prune)
 	}
-	s.containers[container] = struct{}{}
+	s.containers[container] = reused
 }
 
 func (s *session) prune() {
@@ -88,19 +95,27 @@ func (s *session) prune() {
 	case <-s.done:
 		return
 	}
-	for batch := range slices.Chunk(s.takeContainers(), pruneBatch) {
+	for batch := range slices.Chunk(s.takeContainers(true), pruneBatch) {
 		if last := s.sendDeletes(batch); last == nil || !answered(last.wait(s.ctx)) {
 			return // the servers remove the rest
 		}
 	}
 }
 
-func (s *session) takeContainers() []string {
+// takeContainers returns the containers to delete now.
+func (s *session) takeContainers(keepReused bool) (due []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := slices.Collect(maps.Keys(s.containers))
+	all := s.containers
 	s.containers = nil
-	return all
+	for container, reused := range all {
+		if reused && keepReused {
+			s.schedulePrune(container, false)
+		} else {
+			due = append(due, container)
+		}
+	}
+	return due
 }
 
 // sendDeletes returns the last request, or nil if it sent none. The servers refuse to

@@ -31,7 +31,7 @@ type session struct {
 	mu         sync.Mutex
 	trust      trust
 	locks      map[*claimState]driver.Instant // its locks; for released ones, the end of MinHold
-	containers map[string]struct{}            // see pruneLater
+	containers map[string]bool                // see pruneLater
 	failed     bool                           // the locks know that the session has ended
 }
 
@@ -169,7 +169,7 @@ func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error
 
 // end ends a session that has no locks and no waiters.
 func (st *store) end(s *session) {
-	containers := s.takeContainers()
+	containers := s.takeContainers(false)
 	s.sendDeletes(containers[:min(len(containers), pruneBatch)]) // more would delay Close
 	st.drop(s.client)
 }
