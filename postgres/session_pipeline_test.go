@@ -103,6 +103,24 @@ func TestPipeline_CallersLeave(t *testing.T) {
 	expect.Free(t, p.claims[2])
 }
 
+// Only the first answer tells that the lock is free again, so the second Take must wait for it.
+func TestPipeline_NameIsInFlight(t *testing.T) {
+	t.Parallel()
+	p := pipelineTakes(t, "n")
+	p.cancels[0]()
+	_ = receive(t, p.results[0])
+	_ = p.claims[0].Free(t.Context())
+	c, result := expect.NewClaim(p.st, "n"), make(chan error, 1)
+	p.s.mu.Lock()
+	p.s.quota++
+	p.s.mu.Unlock()
+	go func() { result <- c.Take(t.Context()) }()
+	within(t, 20*time.Second, "the Take waits or ends", func() bool { return len(p.s.pipeline.gate)+len(result) > 0 })
+	p.proxy.SetMode(faultproxy.Pass)
+	must(t, receive(t, result))
+	expect.Free(t, c)
+}
+
 func TestPipeline_SessionEnds(t *testing.T) {
 	t.Parallel()
 	p := pipelineTakes(t, "a", "b", "c")
