@@ -75,7 +75,7 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 	if p, ok := store.(Pipelined); ok {
 		b.maxCalls = p.MaxCalls()
 	}
-	if limit.Calls == 1 && !t.Prompt { // a prompt store has a caller's own call beside that one
+	if limit.Calls == 1 {
 		b.slow = soon
 	}
 	return b
@@ -177,8 +177,8 @@ func (b *lane) hasCapacity() bool {
 		return false
 	}
 	now, prompt, slow := time.Now(), 0, b.slow
-	if b.limit.Calls > 1 {
-		slow = b.slowAfter()
+	if b.limit.Calls > 1 || b.most > 0 { // a prompt store's one call has a session, where more would only queue
+		slow = b.slowAfter(slow)
 	}
 	for _, c := range b.inFlight {
 		if now.Sub(c.began) < slow {
@@ -189,7 +189,9 @@ func (b *lane) hasCapacity() bool {
 }
 
 // slowAfter returns the age from which a call is slow for this server. b.mu is held.
-func (b *lane) slowAfter() time.Duration { return max(slow, min(2*b.rtt.Peak(), busy)) }
+func (b *lane) slowAfter(least time.Duration) time.Duration {
+	return max(least, min(2*b.rtt.Peak(), busy))
+}
 
 // nextBatch makes a call of the requests that are first in the queues. b.mu is held.
 func (b *lane) nextBatch() *call {
@@ -326,7 +328,7 @@ func (b *lane) watch() {
 	var told []*Request
 	b.mu.Lock()
 	for _, c := range slices.Clone(b.inFlight) {
-		if !c.split && time.Since(c.began) >= b.slowAfter() {
+		if !c.split && time.Since(c.began) >= b.slowAfter(slow) {
 			c.split = true // now, since a renewal is repeated before its call has timed out
 			b.waiting.split(c.requests, c.began)
 		}
