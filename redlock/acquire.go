@@ -72,18 +72,8 @@ func (s *store) roundTimeout() time.Duration {
 
 // run asks all servers. See close for its result.
 func (r *round) run(ctx context.Context, claims []*driver.Claim) []*driver.Claim {
-	s := r.s
-	wanted, cancel := context.WithCancel(s.life)
-	timer := time.AfterFunc(s.roundTimeout(), cancel)
-	s.taking.Add(int64(len(s.nodes)))
-	early := s.poll(ctx, wanted, func(i int) { r.ask(wanted, i) }, func() bool {
-		decided, settled := r.decided()
-		if settled {
-			timer.Reset(s.minorityWait)
-		}
-		return decided
-	})
-	timer.Reset(s.minorityWait) // the other servers should get the request too
+	r.s.taking.Add(int64(len(r.s.nodes)))
+	early := r.s.pollTimed(ctx, r.ask, r.decided)
 	return r.close(ctx, claims, early)
 }
 

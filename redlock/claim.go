@@ -40,7 +40,8 @@ type claimState struct {
 	lastRivals                    []rival // who had the lock somewhere in the last contested round
 	lastContested, firstContested driver.Instant
 
-	wakeup chan struct{} // wakes Wait
+	wakeup   chan struct{} // wakes Wait
+	wakeSoon *time.Timer   // see onOffer
 }
 
 // nodeState is what one server has of a claim.

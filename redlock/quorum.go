@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -35,6 +36,33 @@ func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func()
 		}
 	}
 	return false
+}
+
+// pollTimed is poll for requests that take or confirm locks. The ctx of ask ends after
+// roundTimeout, or minorityWait after the result is decided or settled: the other servers should
+// get the request too.
+func (s *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i int), decided func() (decided, settled bool)) (early bool) {
+	wanted, cancel := context.WithCancel(s.life)
+	timer := time.AfterFunc(s.roundTimeout(), cancel)
+	var finished atomic.Int32
+	finish := func() {
+		if int(finished.Add(1)) > len(s.nodes) { // each ask, and this call
+			timer.Stop()
+			cancel()
+		}
+	}
+	defer finish()
+	defer timer.Reset(s.minorityWait)
+	return s.poll(ctx, wanted, func(i int) {
+		ask(wanted, i)
+		finish()
+	}, func() bool {
+		decided, settled := decided()
+		if settled {
+			timer.Reset(s.minorityWait)
+		}
+		return decided
+	})
 }
 
 // askAll calls ask for all servers at once, and returns the error of each. Once a majority has

@@ -36,8 +36,9 @@ const (
 )
 
 // lockScript runs a batch of operations atomically. It replies with the server's time in µs,
-// and then with the result of each. A free lock and a release without waiters are handled
-// without defining the functions of slowPath.
+// and then with the result of each. Free locks and releases without waiters come first, since
+// they need no functions, whose definition costs time in each run. For the same reason constant
+// arguments are strings: the server would format a number with printf.
 //
 // It must also run on Lua 5.4, where math.max does not convert strings. The first line lets
 // Dragonfly accept the keys that the script derives from a lock's.
@@ -56,49 +57,48 @@ if not refusal and ARGV[1] ~= '' then
   refusal = mark ~= ARGV[1] and 'mark ' .. (mark or 'none')
 end
 
--- The error of a key of another type is returned, so that it does not stop the batch.
-local function get(key)
-  local value = redis.pcall('GET', key)
-  return type(value) == 'string' and value, type(value) == 'table' and value
-end
-
-local function slowPath()
-` + stateLua + readersLua + queueLua + operationsLua + counterLua + `
-  return function(key, op, entry, n, base)
-    local wrongType
-    held, wrongType = get(key)
-    if op == 'counter' then
-      return wrongType or counter(key, n)
-    end
-    raw = base ~= ''
-    base = raw and base or key
-    lock, queue, waiters, holders, ids = key, base .. ':queue', base .. ':queue:waiters', base .. ':holders', base .. ':holders:ids'
-    loadReaders()
-    if op == 'free' or op == 'yield' then
-      return free(entry, n, op == 'free')
-    elseif op == 'renew' or op == 'keep' then
-      return renew(entry, n, op == 'keep')
-    elseif op == 'revoke-shared' then
-      return revokeReader(entry)
-    elseif op == 'find' then
-      local own, left = find(entry)
-      return own and not shared and decimal(left) .. ' ' .. own or 0
-    end
-    return refusal or wrongType or take(entry, n, op)
-  end
-end
-
-local replies, slow = {us}, nil
+local replies, done = {us}, true
 for i = 2, #KEYS do
-  local key, op, entry, n, base = KEYS[i], ARGV[4 * i - 3], ARGV[4 * i - 2], ARGV[4 * i - 1], ARGV[4 * i]
-  if op == 'take' and not refusal and redis.call('SET', key, entry, 'NX', 'PX', n) then
-    replies[i] = 1
-  elseif op == 'free' and base == '' and not redis.call('ZRANGE', key .. ':queue', 0, 0)[1] and string.sub(get(key) or '', 1, #entry) == entry then
-    replies[i] = redis.call('DEL', key)
-  else
-    slow = slow or slowPath()
-    replies[i] = slow(key, op, entry, tonumber(n), base)
+  local key, op, entry = KEYS[i], ARGV[4 * i - 3], ARGV[4 * i - 2]
+  local reply = false
+  if op == 'take' then
+    reply = not refusal and redis.call('SET', key, entry, 'NX', 'PX', ARGV[4 * i - 1]) and 1
+  elseif op == 'free' and ARGV[4 * i] == '' and not redis.call('ZRANGE', key .. ':queue', '0', '0')[1] then
+    local value = redis.pcall('GET', key)
+    reply = type(value) == 'string' and string.sub(value, 1, #entry) == entry and redis.call('DEL', key)
   end
+  replies[i], done = reply, done and reply
+end
+if done then
+  return replies
+end
+` + stateLua + readersLua + queueLua + operationsLua + counterLua + `
+local function run(key, op, entry, n, base)
+  local value = redis.pcall('GET', key)
+  local wrongType = type(value) == 'table' and value -- it is returned, so that it does not stop the batch
+  held = not wrongType and value
+  if op == 'counter' then
+    return wrongType or counter(key, n)
+  end
+  raw = base ~= ''
+  base = raw and base or key
+  lock, queue, waiters, holders, ids = key, base .. ':queue', base .. ':queue:waiters', base .. ':holders', base .. ':holders:ids'
+  loadReaders()
+  if op == 'free' or op == 'yield' then
+    return free(entry, n, op == 'free')
+  elseif op == 'renew' or op == 'keep' then
+    return renew(entry, n, op == 'keep')
+  elseif op == 'revoke-shared' then
+    return revokeReader(entry)
+  elseif op == 'find' then
+    local own, left = find(entry)
+    return own and not shared and decimal(left) .. ' ' .. own or 0
+  end
+  return refusal or wrongType or take(entry, n, op)
+end
+
+for i = 2, #KEYS do
+  replies[i] = replies[i] or run(KEYS[i], ARGV[4 * i - 3], ARGV[4 * i - 2], tonumber(ARGV[4 * i - 1]), ARGV[4 * i])
 end
 return replies
 `)
@@ -215,7 +215,7 @@ local function dequeue(id)
 end
 
 local function head() -- the first waiter, or nil
-  local first = redis.call('ZRANGE', queue, 0, 0, 'WITHSCORES')
+  local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
   if not first[1] then
     return nil
   end

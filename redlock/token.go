@@ -89,10 +89,7 @@ func (r *round) issueToken(ctx context.Context, clocks *clockCheck) (token int64
 }
 
 func (w *tokenWrite) run(ctx context.Context) {
-	wanted, cancel := context.WithCancel(w.s.life)
-	timer := time.AfterFunc(w.s.roundTimeout(), cancel)
-	w.s.poll(ctx, wanted, func(i int) { w.send(wanted, i) }, w.decided)
-	timer.Reset(w.s.minorityWait) // the other servers should get the token too
+	w.s.pollTimed(ctx, w.send, func() (decided, settled bool) { return w.decided(), false })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pending = 0

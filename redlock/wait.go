@@ -95,8 +95,11 @@ func (h *claimState) onOffer(i int) {
 	}
 	if offered >= h.s.quorum {
 		h.wake()
+		if h.wakeSoon != nil {
+			h.wakeSoon.Stop()
+		}
 	} else if offered == 1 {
-		time.AfterFunc(soon, h.wake)
+		h.wakeSoon = time.AfterFunc(soon, h.wake)
 	}
 }
 
