@@ -29,10 +29,11 @@ var farWorkloads = []workload{
 	{"held locks", 50, nil, heldLocks},
 }
 
-// BenchmarkGrowthFar is BenchmarkGrowth with a round trip of 20 ms. -short runs it on Redis only.
+// BenchmarkGrowthFar is BenchmarkGrowth with a round trip of 20 ms, on the stores that can be so
+// far from their clients. -short runs it on Redis only.
 func BenchmarkGrowthFar(b *testing.B) {
 	for _, store := range slices.Sorted(maps.Keys(stores)) {
-		if store == "file" || testing.Short() && store != "redis" {
+		if store == "file" || store == "kubernetes" || testing.Short() && store != "redis" {
 			continue
 		}
 		b.Run(store, func(b *testing.B) {
