@@ -15,7 +15,6 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/testserver"
-	"github.com/interlock-go/lock/sqltable"
 )
 
 func openStore(t *testing.T, url string) driver.Store {
@@ -51,13 +50,10 @@ func wantState(t *testing.T, claims []*driver.Claim, want driver.State) {
 	}
 }
 
+// wantOneCommit relies on each statement writing one version.
 func (d *database) wantOneCommit(t *testing.T, where string) {
 	t.Helper()
-	commit := "version" // each statement of MySQL and SQLite writes one
-	if d.dialect == sqltable.Postgres {
-		commit = "xmin::text"
-	}
-	if n := d.count(t, "SELECT count(DISTINCT "+commit+") FROM interlock_lease WHERE "+where); n != 1 {
+	if n := d.count(t, "SELECT count(DISTINCT version) FROM interlock_lease WHERE "+where); n != 1 {
 		t.Errorf("the batch took %d commits", n)
 	}
 }

@@ -267,6 +267,15 @@ func TestNew_LibPQBehindTransactionPooler(t *testing.T) {
 	t.Parallel()
 	d := startPostgres(t)
 	url := testserver.NeedPgBouncer(t, d.server.(*testserver.Postgres), "transaction", "default_pool_size=2").URL()
+	s, err := sqltable.NewBackend(bounded(t), openDB(t, "postgres", url), sqltable.Postgres, sqltable.Options{})
+	must(t, err)
+	defer s.Close()
+	batch := newClaims("id", 3)
+	call(t, s, driver.Take, batch)
+	wantState(t, batch, driver.Granted)
+	call(t, s, driver.Free, batch)
+	wantState(t, batch, driver.Gone)
+
 	var holders atomic.Int32
 	var wg sync.WaitGroup
 	var lockers []lock.Locker

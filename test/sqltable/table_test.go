@@ -241,10 +241,7 @@ func (d *database) batchOfRenewals(t *testing.T) {
 		s.Do(bounded(t), claims)
 	}
 	renew(claims, 2*time.Hour)
-	// Each commit of MySQL and SQLite writes one version.
-	if n := d.count(t, "SELECT count(DISTINCT version) FROM interlock_lease"); n != 1 && d.dialect != sqltable.Postgres {
-		t.Errorf("64 renewals took %d commits", n)
-	}
+	d.wantOneCommit(t, "1 = 1")
 
 	d.exec(t, "DELETE"+rowOf("name0"), "DELETE"+rowOf("name1"))
 	other := open(t, d.url)

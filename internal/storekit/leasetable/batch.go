@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -147,13 +146,19 @@ func (t *table) renewTogether(ctx context.Context, updates []rowUpdate) error {
 	return nil
 }
 
+// shareVersion gives the updates the same new version, and returns it.
+func shareVersion(updates []rowUpdate) int64 {
+	for i := range updates {
+		updates[i].next = updates[0].next
+	}
+	return updates[0].next
+}
+
 // assignAll gives the updates one new version, and returns the assignments of their statement.
 func assignAll(updates []rowUpdate) (string, []any) {
-	next := rand.Int64()
+	next := shareVersion(updates)
 	var keepUntil, records []any
-	for i := range updates {
-		u := &updates[i]
-		u.next = next
+	for _, u := range updates {
 		keepUntil = append(keepUntil, u.Key, u.KeepUntil.Unix())
 		records = append(records, u.Key, u.Data)
 	}

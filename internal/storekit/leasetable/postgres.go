@@ -52,25 +52,30 @@ func (t *table) postgresRead(keys, wanted []string) (string, []any) {
 	}
 	return found + ", created AS (INSERT INTO " + t.quoted + " (version, keep_until, record, name) SELECT ?::bigint, (" + t.dialect.now +
 		" / 600000000 + 7) * 600, '', " + missing + " ON CONFLICT DO NOTHING RETURNING name, version, record, " + t.dialect.now +
-		", set_config('synchronous_commit', 'off', true) = '')" + read + " UNION ALL SELECT * FROM created", append(args, rand.Int64(), arg)
+		", set_config('synchronous_commit', 'off', true) = '')" + read + " UNION ALL TABLE created", append(args, rand.Int64(), arg)
 }
 
 // updateBatch updates rows of Postgres in one commit. It waits for none of them, so two batches
-// cannot deadlock. The last SELECT finds the rows that were skipped: it sees them as they were before.
+// cannot deadlock. If it has missed some, the last SELECT finds those that it skipped: it sees the
+// rows as they were before. Joins with the arrays would take the server almost twice as long.
 func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
-	const match = "t.name = ANY (ARRAY(SELECT name FROM c)) AND t.name = c.name AND t.version = c.old" // ANY spares a join the whole index
-	statement := fmt.Sprintf(`WITH c (next, keep_until, record, name, old) AS (SELECT * FROM unnest(%s, %[1]s, %s, %[2]s, %[1]s)),
-		locked AS (SELECT c.* FROM %[3]s t, c WHERE %[6]s AND NOT %[4]s FOR UPDATE OF t SKIP LOCKED),
-		updated AS (UPDATE %[3]s t SET version = c.next, keep_until = c.keep_until, record = c.record FROM locked c WHERE %[6]s%[5]s RETURNING t.name)
-		SELECT name, true FROM updated UNION ALL SELECT c.name, false FROM %[3]s t, c
-			WHERE t.name = ANY (ARRAY(SELECT name FROM c EXCEPT SELECT name FROM updated)) AND t.name = c.name AND t.version = c.old`,
-		bigintArray, textArray, t.quoted, t.readOnlyIf, durableCommit, match)
+	const (
+		ofRow     = "[array_position((SELECT names FROM c), name::text)]"
+		unchanged = "version = (SELECT old FROM c)" + ofRow
+		match     = "name = ANY ((SELECT names FROM c)::text[]) AND " + unchanged
+	)
+	statement := fmt.Sprintf(`WITH c (names, old) AS (SELECT %s, %s),
+		updated AS (UPDATE %s SET version = ?, keep_until = %[2]s%[4]s, record = %[1]s%[4]s
+			WHERE name = ANY (ARRAY(SELECT name FROM %[3]s WHERE %[5]s AND NOT %s FOR UPDATE SKIP LOCKED)) AND %s RETURNING name)
+		SELECT name, true FROM updated UNION ALL
+		SELECT name, false FROM %[3]s WHERE (SELECT count(*) FROM updated) < (SELECT cardinality(names) FROM c) AND %[5]s`,
+		textArray, bigintArray, t.quoted, ofRow, match, t.readOnlyIf, unchanged+durableCommit)
 	args := []any{
-		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.next, 10) }),
-		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.KeepUntil.Unix(), 10) }),
-		arrayOf(updates, func(u rowUpdate) string { return u.Data }),
 		arrayOfKeys(keysOf(updates)),
 		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.old, 10) }),
+		shareVersion(updates),
+		arrayOf(updates, func(u rowUpdate) string { return strconv.FormatInt(u.KeepUntil.Unix(), 10) }),
+		arrayOf(updates, func(u rowUpdate) string { return u.Data }),
 	}
 	type outcome struct {
 		key     string
