@@ -65,7 +65,7 @@ func (s *session) ping(ctx context.Context) error {
 		s.mu.Unlock()
 		return !answered && s.writeQuery(ping, s.timeoutSetting(), millis(s.ttl))
 	}
-	return s.submit(ctx, nil, write, func(s *session, err error) {
+	return s.submit(ctx, nil, 0, write, func(s *session, err error) {
 		if err == nil {
 			s.mu.Lock()
 			s.pinged = s.x.sent

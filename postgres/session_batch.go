@@ -74,7 +74,7 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 		return
 	}
 	full := s.reserveQuota(ctx, claims)
-	err := s.submit(ctx, claims, func() bool { return s.writeBatch(claims, full) }, (*session).applyResults)
+	err := s.submit(ctx, claims, len(claims)*claimSize, func() bool { return s.writeBatch(claims, full) }, (*session).applyResults)
 	if s.err() != nil {
 		s.failClaims(ctx, claims)
 		return
@@ -234,7 +234,7 @@ func (s *session) applyResults(err error) {
 	s.mu.Lock()
 	for i, cs := range states {
 		freed, stays := cs.releasing, true
-		cs.inFlight, cs.releasing = false, false
+		cs.releasing = false
 		switch {
 		case err != nil: // it is not known which parts were carried out
 			stays = false
@@ -256,10 +256,12 @@ func (s *session) applyResults(err error) {
 			cs.token, cs.standby, cs.err = parseToken(rows[i])
 			stays = cs.err == nil && !cs.abandoned
 		}
-		if !stays {
+		if cs.inFlight = !stays; !stays {
 			cs.planRelease()
 			free = append(free, cs)
-		} else if !cs.place {
+			continue
+		}
+		if !cs.place {
 			s.changing--
 		}
 		if cs.abandoned {
@@ -273,23 +275,34 @@ func (s *session) applyResults(err error) {
 	if passedOn != nil {
 		s.st.waiters.recordPassed(passedOn.key)
 	}
-	if len(free) > 0 {
-		s.drainPipeline()
-		s.writeLocks(free)
-		if err := s.exec(); err != nil {
-			s.stop(err, false)
-			return
-		}
-		s.mu.Lock()
-		for _, cs := range free {
-			if s.removeLock(cs); !cs.place {
-				s.changing--
-			}
-		}
-		s.mu.Unlock()
-	}
 	for _, cs := range abandoned {
 		cs.detach()
 	}
 	clear(states)
+	s.x.undo = free
+}
+
+// undo unlocks what applyResults has found unwanted or in doubt. The caller must have the session's turn.
+func (s *session) undo(states []*claimState) {
+	s.drainPipeline()
+	s.writeLocks(states)
+	if err := s.exec(); err != nil {
+		s.stop(err, false)
+		return
+	}
+	var abandoned []*claimState
+	s.mu.Lock()
+	for _, cs := range states {
+		cs.inFlight = false
+		if s.removeLock(cs); !cs.place {
+			s.changing--
+		}
+		if cs.abandoned {
+			abandoned = append(abandoned, cs)
+		}
+	}
+	s.mu.Unlock()
+	for _, cs := range abandoned {
+		cs.detach()
+	}
 }

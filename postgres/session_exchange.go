@@ -32,7 +32,8 @@ type exchange struct {
 	probed  bool     // probeIfOverdue has sent a Sync after it
 
 	checksQuota bool          // for a batch of locks: lockQuotaAfter follows them
-	size        int           // of its statements in bytes, roughly
+	undo        []*claimState // for a batch of locks: those that must be unlocked before the turn ends
+	size        int           // of its parameters in bytes, roughly
 	turn        chan struct{} // a full semaphore, which leave empties to pass the session's turn to it
 }
 
@@ -55,20 +56,35 @@ func (s *session) read(ctx context.Context, err error, onResult func(*session, e
 	if err == nil {
 		err = s.receive(ctx)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			go func() { _ = s.complete(s.receiveBlocking(), onResult) }()
+			go func() { _ = s.complete(ctx, s.receiveBlocking(), onResult) }()
 			return errUnanswered
 		}
 	}
-	return s.complete(err, onResult)
+	return s.complete(ctx, err, onResult)
 }
 
-// complete handles the answer to a statement, and ends the turn.
-func (s *session) complete(err error, onResult func(*session, error)) error {
-	defer s.leave()
+// complete handles the answer to a statement, and ends the turn. If locks must be freed again
+// first, and ctx ends before that is done, it returns errUnanswered.
+func (s *session) complete(ctx context.Context, err error, onResult func(*session, error)) error {
 	if err = s.finish(err); err == nil {
 		onResult(s, classifyError(s.x.err))
 	}
-	return err
+	states := s.x.undo
+	if s.x.undo = nil; len(states) == 0 {
+		s.leave()
+		return err
+	}
+	undoing := make(chan struct{}, 1)
+	undoing <- struct{}{}
+	go func() {
+		s.undo(states)
+		s.leave()
+		<-undoing
+	}()
+	if s.await(ctx, undoing) != nil {
+		return errUnanswered
+	}
+	return nil
 }
 
 // exec carries out a statement without a time limit. The caller has the turn, and keeps it.
@@ -87,9 +103,13 @@ func (s *session) exec() error {
 // row.
 func (s *session) rows(ctx context.Context, st *statement, params ...string) ([]string, error) {
 	write := func() bool { return s.writeQuery(st, params...) }
+	size := 0
+	for _, p := range params {
+		size += len(p)
+	}
 	var values []string
 	var refused error
-	if err := s.submit(ctx, nil, write, func(s *session, err error) { values, refused = slices.Clone(s.x.rows), err }); err != nil {
+	if err := s.submit(ctx, nil, size, write, func(s *session, err error) { values, refused = slices.Clone(s.x.rows), err }); err != nil {
 		return nil, err // onResult may still write to values
 	}
 	return values, refused
@@ -186,7 +206,6 @@ func (s *session) bind(st *statement) {
 	}
 	s.front.SendBind(&x.bind)
 	s.front.SendExecute(&pgproto3.Execute{})
-	x.size += len(x.text) + 128
 	x.params, x.text = x.params[:1], x.text[:0]
 }
 

@@ -18,9 +18,11 @@ import (
 const (
 	// maxCalls is how many calls the engine may have under way to a distant server.
 	maxCalls = 16
-	// maxPipelined limits the bytes of the calls behind the first. They must fit into the socket's
+	// maxPipelined limits the bytes of the calls under way. They must fit into the socket's
 	// buffer, because a write cannot be cancelled.
-	maxPipelined = 16 << 10
+	maxPipelined = 32 << 10
+	// callSize and claimSize estimate the bytes of a call without its parameters, and of those for a claim.
+	callSize, claimSize = 256, 48
 )
 
 // pipeline has the calls that were sent behind the one with the turn.
@@ -33,13 +35,14 @@ type pipeline struct {
 }
 
 // submit is enter, write and run for statements that do not block, but sends them at once if it can.
-// claims are those whose locks they change. write returns false if there is nothing to send.
-func (s *session) submit(ctx context.Context, claims []*driver.Claim, write func() bool, onResult func(*session, error)) error {
+// claims are those whose locks they change, and size is the bytes of their parameters. write returns
+// false if there is nothing to send.
+func (s *session) submit(ctx context.Context, claims []*driver.Claim, size int, write func() bool, onResult func(*session, error)) error {
 	p := &s.pipeline
 	if err := s.await(ctx, p.gate); err != nil {
 		return err
 	}
-	if x, done := s.sendBehind(claims, write); done {
+	if x, done := s.sendBehind(claims, size, write); done {
 		<-p.gate
 		if x == nil {
 			return nil
@@ -57,18 +60,18 @@ func (s *session) submit(ctx context.Context, claims []*driver.Claim, write func
 	}
 	err := s.send()
 	p.mu.Lock()
-	p.open = err == nil && s.hasRoomBehind()
+	p.open, s.out.size = err == nil && s.mayBeFollowed(), size
 	p.mu.Unlock()
 	<-p.gate
 	return s.read(ctx, err, onResult)
 }
 
 // sendBehind returns false if the call must wait for the turn, and nil if it had nothing to send.
-func (s *session) sendBehind(claims []*driver.Claim, write func() bool) (*exchange, bool) {
+func (s *session) sendBehind(claims []*driver.Claim, size int, write func() bool) (*exchange, bool) {
 	p := &s.pipeline
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.open || s.isChanging(claims) {
+	if !p.open || !s.hasRoomFor(size) || s.isChanging(claims) {
 		return nil, false
 	}
 	last := s.out
@@ -76,22 +79,25 @@ func (s *session) sendBehind(claims []*driver.Claim, write func() bool) (*exchan
 		s.out = last
 		return nil, true
 	}
-	p.behind = append(p.behind, s.out)
+	p.behind, s.out.size = append(p.behind, s.out), size
 	err := s.flush()
-	if p.open = err == nil && s.hasRoomBehind(); err != nil {
+	if p.open = err == nil && s.mayBeFollowed(); err != nil {
 		go s.stop(err, false)
 	}
 	return s.out, true
 }
 
-// hasRoomBehind reports whether a call may follow the last. It may not while it is unknown which
+// mayBeFollowed reports whether a call may follow the last. It may not while it is unknown which
 // statements the server has prepared. pipeline.mu is held.
-func (s *session) hasRoomBehind() bool {
-	size := 0
+func (s *session) mayBeFollowed() bool { return !s.pooled && len(s.out.parsed) == 0 }
+
+// hasRoomFor reports whether one more call stays within maxPipelined. pipeline.mu is held.
+func (s *session) hasRoomFor(size int) bool {
+	size += s.x.size + 2*callSize
 	for _, x := range s.pipeline.behind {
-		size += x.size
+		size += x.size + callSize
 	}
-	return !s.pooled && len(s.out.parsed) == 0 && size < maxPipelined
+	return size <= maxPipelined
 }
 
 // isChanging reports whether a call under way takes or frees a lock that matters to one of the claims.
@@ -102,7 +108,7 @@ func (s *session) isChanging(claims []*driver.Claim) bool {
 		cs := c.Data.(*claimState)
 		for _, key := range [...]int64{cs.key, cs.queueKey} {
 			for other := s.locks[key]; other != nil; other = other.nextReader {
-				if other.inFlight || other.releasing {
+				if other.inFlight {
 					return true
 				}
 			}

@@ -17,6 +17,13 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
+// longClaim returns a claim whose session outlasts a stall of the test.
+func longClaim(st *store, name string) *expect.Claim {
+	c := expect.NewClaim(st, name)
+	c.TTL = time.Minute
+	return c
+}
+
 // pipelined is a session whose Takes have reached the server, while the proxy holds their answers.
 type pipelined struct {
 	admin   *pgxpool.Pool
@@ -35,9 +42,17 @@ func pipelineTakes(t *testing.T, names ...string) *pipelined {
 	server := databaseFor(t)
 	proxy, url := via(t, server)
 	p := &pipelined{admin: poolOf(t, server.URL()), proxy: proxy, st: storeOn(t, url, Options{})}
-	t.Cleanup(func() { proxy.SetMode(faultproxy.Pass) })
-	expect.Take(t, storeOn(t, server.URL(), Options{}), "rival")
-	p.s = expect.Take(t, p.st, "kept").Data.(*claimState).s
+	kept := longClaim(p.st, "kept")
+	for _, c := range []*expect.Claim{kept, longClaim(storeOn(t, server.URL(), Options{}), "rival")} {
+		must(t, c.Take(t.Context()))
+		t.Cleanup(func() {
+			proxy.SetMode(faultproxy.Pass)
+			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+			defer cancel()
+			_ = c.Free(ctx)
+		})
+	}
+	p.s = kept.Data.(*claimState).s
 	must(t, p.s.ping(t.Context())) // no call is sent behind a statement that is not prepared
 	_, err := p.s.value(t.Context(), &statement{opStatements[opTryFenced].one.name, "SELECT 1 / (NOT pg_try_advisory_lock($2::bigint))::int, $3::bigint" + sessionGuard}, "1", "1")
 	if !isCode(err, "22012") {
@@ -49,7 +64,7 @@ func pipelineTakes(t *testing.T, names ...string) *pipelined {
 	p.s.ticks, p.s.allowedTicks = -100, 100 // the session does not count as silent, however slow the test is
 	p.s.mu.Unlock()
 	for _, name := range names {
-		c, result := expect.NewClaim(p.st, name), make(chan error, 1)
+		c, result := longClaim(p.st, name), make(chan error, 1)
 		c.Fenced = name == "failing"
 		ctx, cancel := context.WithCancel(t.Context())
 		p.claims, p.cancels, p.results = append(p.claims, c), append(p.cancels, cancel), append(p.results, result)
@@ -86,6 +101,31 @@ func TestPipeline_CallFails(t *testing.T) {
 	}
 }
 
+// A failed Take is undone after the calls behind it. Its caller need not wait for them.
+func TestPipeline_CallerLeavesDuringUndo(t *testing.T) {
+	t.Parallel()
+	p := pipelineTakes(t, "failing")
+	stalled, resume := make(chan error, 1), make(chan struct{})
+	unblock := sync.OnceFunc(func() { close(resume) })
+	defer unblock()
+	go func() {
+		_ = p.s.submit(t.Context(), nil, 0, func() bool {
+			stalled <- nil
+			return p.s.writeQuery(ping, p.s.timeoutSetting(), millis(p.s.ttl))
+		}, func(*session, error) { stalled <- nil; <-resume })
+	}()
+	must(t, receive(t, stalled))
+	p.proxy.SetMode(faultproxy.Pass)
+	must(t, receive(t, stalled))
+	p.cancels[0]()
+	if err := receive(t, p.results[0]); !errors.Is(err, errUnanswered) || p.claims[0].State != driver.Unknown {
+		t.Errorf("a cancelled Take: %v, state %d", err, p.claims[0].State)
+	}
+	unblock()
+	waitsFor(t, p.admin, "failing", 0)
+	within(t, 15*time.Second, "the claim is gone", func() bool { return p.claims[0].Free(t.Context()) == nil })
+}
+
 func TestPipeline_CallersLeave(t *testing.T) {
 	t.Parallel()
 	p := pipelineTakes(t, "first", "second", "stays")
@@ -110,7 +150,7 @@ func TestPipeline_NameIsInFlight(t *testing.T) {
 	p.cancels[0]()
 	_ = receive(t, p.results[0])
 	_ = p.claims[0].Free(t.Context())
-	c, result := expect.NewClaim(p.st, "n"), make(chan error, 1)
+	c, result := longClaim(p.st, "n"), make(chan error, 1)
 	p.s.mu.Lock()
 	p.s.quota++
 	p.s.mu.Unlock()
@@ -148,7 +188,7 @@ func TestPipeline_SameNames(t *testing.T) {
 		wg.Go(func() {
 			for range 60 {
 				n, weight := rand.N(len(holders)), int64(writer)
-				c := expect.NewClaim(stores[g%2], fmt.Sprint(n))
+				c := longClaim(stores[g%2], fmt.Sprint(n))
 				if c.Queue = true; rand.N(2) == 0 {
 					c.Others, weight = driver.Any, 1
 				}
@@ -183,7 +223,7 @@ func TestRelease_RechecksQuota(t *testing.T) {
 	st := storeOn(t, databaseFor(t).URL(), Options{})
 	claims := make([]*driver.Claim, 64)
 	for i := range claims {
-		claims[i] = &expect.NewClaim(st, fmt.Sprint(i)).Claim
+		claims[i] = &longClaim(st, fmt.Sprint(i)).Claim
 	}
 	st.Do(t.Context(), claims)
 	s := claims[0].Data.(*claimState).s

@@ -145,8 +145,8 @@ func (w *waiter) recordLeft(state lockState) {
 func (w *waiter) run() {
 	defer w.finish(nil)
 	seen := &holderHistory{began: driver.Now()}
-	if w.awaitLocalHolder(seen) {
-		return // a try is cheaper than a stay in the queue, and passes nobody there
+	if w.awaitLocalHolder(seen) && w.tryOnce() {
+		return
 	}
 	for pollFirst := false; ; pollFirst = true {
 		s := w.pollUntilSession(seen, pollFirst)
@@ -179,6 +179,24 @@ func (w *waiter) awaitLocalHolder(seen *holderHistory) bool {
 		seen.livenessKeys = []int64{holder.livenessKey}
 	}
 	return local && holder.livenessKey == 0
+}
+
+// tryOnce takes the lock if it is free and nobody is in line, which is cheaper than a stay in the queue.
+func (w *waiter) tryOnce() bool {
+	s := w.st.pool.ready(w.ttl)
+	if s == nil {
+		return false
+	}
+	cs := &claimState{s: s, key: w.key, shared: w.shared, fenced: w.fenced}
+	try := internalClaim(cs)
+	cs.queueKey = queueKey(w.key)
+	ctx, cancel := context.WithTimeout(w.st.life, requestTimeout)
+	defer cancel()
+	if s.do(ctx, []*driver.Claim{try}); try.State == driver.Granted && w.finish(cs) {
+		return true
+	}
+	w.st.free(try)
+	return false
 }
 
 // isOver reports whether nobody needs the lock any more.

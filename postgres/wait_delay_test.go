@@ -15,7 +15,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/driver"
 )
 
 func TestWaitedLockSurvivesAStall(t *testing.T) {
@@ -173,9 +172,9 @@ func TestQuickStep_SessionTimeout(t *testing.T) {
 	if !s.caps.idleTimeout {
 		t.Skip("the server has no idle_session_timeout")
 	}
-	timeoutAfter := func(delay time.Duration) (confirmed bool, setting string) {
+	timeoutAfter := func(endedHolders ...int64) (confirmed bool, setting string) {
 		a := attemptOn(t, s, false)
-		a.seen.ended = driver.Now().Add(delay - lockDelay) // the server sleeps for the rest of the lock delay
+		a.seen.livenessKeys = endedHolders // for these the server sleeps for the lock delay
 		must(t, a.quickStep())
 		s.write(&statement{"test_timeout", "SHOW " + idleTimeoutSetting})
 		must(t, s.exec())
@@ -185,11 +184,11 @@ func TestQuickStep_SessionTimeout(t *testing.T) {
 		s.leave()
 		return confirmed, setting
 	}
-	if confirmed, setting := timeoutAfter(lockDelay); confirmed || setting != "2s" {
+	if confirmed, setting := timeoutAfter(1); confirmed || setting != "2s" {
 		t.Errorf("a late grant: confirmed %v with a timeout of %s, want unconfirmed and 2s", confirmed, setting)
 	}
 	within(t, 20*time.Second, "a prompt grant has the TTL", func() bool {
-		confirmed, setting := timeoutAfter(0)
+		confirmed, setting := timeoutAfter()
 		return confirmed && setting == "1min"
 	})
 }
