@@ -12,7 +12,7 @@ import (
 
 const (
 	// maxOrdered is the largest semaphore that is scanned from slot 0. Larger ones are scanned
-	// from a random slot, which takes few tries until they are nearly full.
+	// from a random slot with a random step, which takes few tries until they are nearly full.
 	maxOrdered = 8
 	// scanSlice is after how long a waiter suspends its scan of a larger one, since other claims
 	// may share the call.
@@ -23,9 +23,9 @@ const (
 func (n *Numbered) acquire(ctx context.Context, send sendFunc, c *driver.Claim, guarded bool) driver.Answer {
 	s, ok := c.Data.(*claimState)
 	if !ok {
-		s = &claimState{guarded: guarded, poll: backoff.Exponential{Min: minPoll, Max: maxPoll}}
+		s = &claimState{guarded: guarded, step: 1, poll: backoff.Exponential{Min: minPoll, Max: maxPoll}}
 		if slots := c.Others + 1; slots > maxOrdered {
-			s.index = rand.IntN(slots)
+			s.index, s.step = rand.IntN(slots), randomStep(slots)
 		}
 		c.Data = s
 	}
@@ -42,6 +42,21 @@ func (n *Numbered) acquire(ctx context.Context, send sendFunc, c *driver.Claim, 
 		}
 	}
 	return a
+}
+
+// randomStep returns a step with which a scan visits each slot once. If all scans had the same,
+// the taken slots would form runs that grow ever faster.
+func randomStep(slots int) int {
+	for {
+		step := 1 + rand.IntN(slots-1)
+		divisor := slots
+		for rest := step; rest > 0; {
+			divisor, rest = rest, divisor%rest
+		}
+		if divisor == 1 {
+			return step
+		}
+	}
 }
 
 // advance takes a number and the guard. It never keeps one while it waits for the other, so
@@ -104,7 +119,7 @@ func (n *Numbered) takeNumber(ctx context.Context, send sendFunc, s *claimState,
 // slots for a moment, and make others find the semaphore full.
 func (n *Numbered) scan(ctx context.Context, send sendFunc, s *claimState, c *driver.Claim) driver.Answer {
 	full, slots, deadline := driver.Answer{State: driver.Held}, c.Others+1, driver.Now().Add(scanSlice)
-	for tries := 0; s.misses < slots; s.misses, s.index = s.misses+1, (s.index+1)%slots {
+	for tries := 0; s.misses < slots; s.misses, s.index = s.misses+1, (s.index+s.step)%slots {
 		if s.number == nil {
 			switch {
 			case ctx.Err() != nil:

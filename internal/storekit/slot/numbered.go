@@ -36,6 +36,7 @@ type claimState struct {
 
 	number, guard, gate *part
 	index               int // the number that it has, or tries next
+	step                int // from one number of a scan to the next
 	misses              int // how many numbers the current scan has ruled out
 	granted             bool
 
