@@ -82,18 +82,20 @@ func TestLeaseSkipsDeadWaiter(t *testing.T) {
 	})
 }
 
-// distantRecords has a round trip of 250 ms.
-type distantRecords struct{ *records }
+type distantRecords struct {
+	*records
+	roundTrip time.Duration
+}
 
 func (d distantRecords) Read(ctx context.Context, keys []string) ([]lease.Snapshot, error) {
-	time.Sleep(125 * time.Millisecond)
-	defer time.Sleep(125 * time.Millisecond)
+	time.Sleep(d.roundTrip / 2)
+	defer time.Sleep(d.roundTrip / 2)
 	return d.records.Read(ctx, keys)
 }
 
 func (d distantRecords) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
-	time.Sleep(125 * time.Millisecond)
-	defer time.Sleep(125 * time.Millisecond)
+	time.Sleep(d.roundTrip / 2)
+	defer time.Sleep(d.roundTrip / 2)
 	return d.records.Write(ctx, changes)
 }
 
@@ -101,7 +103,7 @@ func (d distantRecords) Write(ctx context.Context, changes []lease.Change) ([]le
 func TestLeaseWaitersYieldToDistantHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storage := newRecords(time.Microsecond)
-		h, err := leaseLocker(t, distantRecords{storage}).Acquire(t.Context(), "name", lock.TTL(15*time.Second))
+		h, err := leaseLocker(t, distantRecords{storage, 250 * time.Millisecond}).Acquire(t.Context(), "name", lock.TTL(15*time.Second))
 		expect.OK(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
@@ -123,7 +125,7 @@ func TestLeaseWaitersYieldToDistantHolder(t *testing.T) {
 
 func TestLeaseReadersShareWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := leaseLocker(t, distantRecords{newRecords(time.Microsecond)})
+		l := leaseLocker(t, distantRecords{newRecords(time.Microsecond), 250 * time.Millisecond})
 		var wg sync.WaitGroup
 		began := time.Now()
 		for range 200 {

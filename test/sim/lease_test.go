@@ -7,6 +7,7 @@ import (
 	"maps"
 	"regexp"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -62,7 +63,14 @@ func (r *records) write(changes []lease.Change) commit {
 	defer r.mu.Unlock()
 	receipts := make([]lease.Receipt, len(changes))
 	for i, c := range changes {
-		if r.byKey[c.Key].Version != c.Version && r.flaw != "a write ignores the version" {
+		applies := r.byKey[c.Key].Version == c.Version
+		if c.Patch != nil {
+			c.Data, applies = r.patched(r.byKey[c.Key].Data, c.Patch)
+			if keep := r.keep[r.byKey[c.Key].Version]; keep.After(c.KeepUntil) {
+				c.KeepUntil = keep
+			}
+		}
+		if !applies && r.flaw != "a write ignores the version" {
 			continue
 		}
 		r.revision++
@@ -78,6 +86,18 @@ func (r *records) write(changes []lease.Change) commit {
 	close(r.changed)
 	r.changed = make(chan struct{})
 	return commit{receipts, r.standby == nil}
+}
+
+func (r *records) patched(data string, p *lease.Patch) (_ string, applies bool) {
+	for _, c := range p.Conditions {
+		if n := strings.Count(data, c.Text); n < c.Min || n > c.Max && r.flaw != "a patch ignores its limits" {
+			return data, false
+		}
+	}
+	for _, replacement := range p.Replacements {
+		data = strings.ReplaceAll(data, replacement.Old, replacement.New)
+	}
+	return data, true
 }
 
 func (r *records) Close() error { return nil }
@@ -196,7 +216,7 @@ func (r watchedRecords) Watch(ctx context.Context, key, version string) iter.Seq
 var leaseTraits = driver.Traits{Guarantees: driver.Guarantees{Backend: "lease", Fencing: driver.FencingDurable, MinTTL: time.Second}, Calls: 2}
 
 // leaseStores gives a world package lease in place of the memory store. The seed chooses
-// between a fine clock with polling and a coarse one with watches.
+// between a fine clock with polling and patches, and a coarse one with watches.
 func leaseStores(w *world) func(int) driver.Store {
 	storage := newRecords(time.Microsecond)
 	if w.seed%2 == 1 || w.flaw == "the clock is coarser than it says" {
@@ -211,6 +231,7 @@ func leaseStores(w *world) func(int) driver.Store {
 		if storage.resolution == time.Second {
 			return lease.New(watchedRecords{remoteRecords{storage, w}}, config)
 		}
+		config.Patches = w.seed%8 != 0 || i > 0 || w.flaw == "a patch ignores its limits"
 		return lease.New(remoteRecords{storage, w}, config)
 	}
 }
@@ -222,6 +243,7 @@ func TestLeaseSimulatorFinds_Long(t *testing.T) {
 	for flaw, says := range map[string]string{
 		"a write ignores the version":                         "hold|token|is free, and|one slot|no longer held",
 		"a write is confirmed without the standby":            "hold|token|one slot",
+		"a patch ignores its limits":                          "hold|token|one slot",
 		"a deleted record restarts its tokens":                "token",
 		"the clock is coarser than it says":                   "hold|token|one slot",
 		jobFlaw + "a sweep removes records":                   string(RuleOnce + "|" + RuleRecord),

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -31,13 +32,17 @@ func (e *edit) acquire(c *driver.Claim) driver.Answer {
 	entry := Entry{ID: c.ID, Owner: escape(c.Owner), Others: c.Others}
 	place := indexOf(e.Waiters, c.ID)
 	admitted, further := e.admitted(c.Others)
+	mayQueue := c.Queue && len(e.Waiters) < MaxWaiters
+	if mayQueue && e.attempt >= contended {
+		further = false // newcomers compete for a slot, but not for a place in the queue
+	}
 	switch {
 	case place >= 0 && place < admitted:
 		e.Waiters = slices.Delete(e.Waiters, place, place+1)
-		return e.grant(entry, c.TTL)
+		return e.grant(entry, c.TTL, place)
 	case place < 0 && further && e.hasRoomFor(&entry):
-		return e.grant(entry, c.TTL)
-	case place < 0 && c.Queue && len(e.Waiters) < MaxWaiters && e.hasRoomFor(&entry):
+		return e.grant(entry, c.TTL, len(e.Waiters))
+	case place < 0 && mayQueue && e.hasRoomFor(&entry):
 		place, e.Waiters = len(e.Waiters), append(e.Waiters, entry)
 	}
 	answer := driver.Answer{State: driver.Held}
@@ -51,20 +56,46 @@ func (e *edit) acquire(c *driver.Claim) driver.Answer {
 	return answer
 }
 
-func (e *edit) grant(holder Entry, ttl time.Duration) driver.Answer {
+// grant adds a holder. ahead is the number of waiters before it, whose turn has come too.
+func (e *edit) grant(holder Entry, ttl time.Duration, ahead int) driver.Answer {
 	switch {
 	case holder.Others == 0:
 		e.Token = max(e.Token+1, e.base.floor)
 		holder.Token = e.Token
 	case slot.Is(holder.Others):
-		taken := slot.Taken{}
-		for i := range e.Holders {
-			taken[e.Holders[i].Slot-1] = true
-		}
-		holder.Slot = taken.Free(len(e.Holders)+1, 0) + 1
+		holder.Slot = e.freeSlot(holder.ID, holder.Others+1, ahead)
 	}
-	e.Holders = append(e.Holders, holder)
+	e.Holders, e.granted = append(e.Holders, holder), append(e.granted, holder)
 	return e.extend(&e.Holders[len(e.Holders)-1], ttl)
+}
+
+// freeSlot chooses one of n slots, so that concurrent patches seldom choose the same. Waiters take
+// them in the order in which they became free, which later releases do not change.
+func (e *edit) freeSlot(id string, n, ahead int) int {
+	rank := make([]int, n+1) // by slot; -1 if it is taken
+	if len(e.base.Waiters) > 0 {
+		for i, f := range e.Freed {
+			if f.Slot >= 1 && f.Slot <= n {
+				rank[f.Slot] = i + 1
+			}
+		}
+	}
+	for i := range e.Holders {
+		if s := e.Holders[i].Slot; s >= 1 && s <= n {
+			rank[s] = -1
+		}
+	}
+	var free []int
+	for s := 1; s <= n; s++ {
+		if rank[s] >= 0 {
+			free = append(free, s)
+		}
+	}
+	slices.SortStableFunc(free, func(a, b int) int { return rank[a] - rank[b] })
+	if e.attempt > 0 && indexOf(e.base.Waiters, id) < 0 {
+		ahead += int(backoff.Jitter(time.Duration(len(free) - ahead)))
+	}
+	return free[ahead]
 }
 
 func waiterTTL(c *driver.Claim) time.Duration { return min(c.TTL, maxWaiterTTL) }

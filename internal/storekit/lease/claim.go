@@ -14,10 +14,11 @@ type claimState struct {
 	confirmed atomic.Int64
 
 	// Only Take writes these.
-	wrote    bool           // the record may have an entry of the claim
-	inDoubt  *view          // an unanswered write to this version may still arrive
-	ahead    int            // waiters before this one
-	advanced driver.Instant // when ahead last changed
+	wrote    bool             // the record may have an entry of the claim
+	inDoubt  *view            // an unanswered write to this version may still arrive
+	ahead    int              // waiters before this one
+	advanced driver.Instant   // when ahead last changed
+	admitted map[string]int64 // when it first saw that a waiter's turn had come, by ID
 }
 
 func stateOf(c *driver.Claim) *claimState {
@@ -33,22 +34,35 @@ func stateOf(c *driver.Claim) *claimState {
 
 // voidLateWrite forces a write if the claim's unanswered one could still apply.
 func (e *edit) voidLateWrite(state *claimState) {
-	if state.inDoubt != nil && state.inDoubt.version == e.base.version {
+	switch v := state.inDoubt; {
+	case v == nil:
+	case v.Epoch != 0 && v.Epoch == e.Epoch:
+		e.Epoch, e.changed = newEpoch(), true
+	case v.version == e.base.version:
 		e.changed = true
 	}
 }
 
-// cachedView returns a version that saves a lone holder the read before its write, or nil.
-// If the record has changed since, the write fails as a conflict.
-func cachedView(c *driver.Claim, now driver.Instant) *view {
+// cachedView returns a version that saves a holder the read before its write, or nil. It is of use to
+// a lone holder, or for a patch. If it is outdated, the write fails as a conflict.
+func cachedView(c *driver.Claim, now driver.Instant, mayPatch bool) *view {
 	v := stateOf(c).last.Load()
-	if c.Op == driver.Take || v == nil || len(v.Holders) != 1 || len(v.Waiters) != 0 || v.Holders[0].ID != c.ID {
+	if c.Op == driver.Take || v == nil {
 		return nil
 	}
-	if now.Sub(v.sent) > min(c.TTL, v.Holders[0].left(v.now.UnixMilli()))/2 {
+	i := indexOf(v.Holders, c.ID)
+	if usable := v.isLone(c) || mayPatch && v.acceptsPatches(); i < 0 || !usable {
+		return nil
+	}
+	if now.Sub(v.sent) > min(c.TTL, v.Holders[i].left(v.now.UnixMilli()))/2 {
 		return nil // the storage's clock may have moved
 	}
 	return v
+}
+
+// isLone reports whether the claim has the record to itself.
+func (v *view) isLone(c *driver.Claim) bool {
+	return !v.patched && len(v.Holders) == 1 && len(v.Waiters) == 0 && v.Holders[0].ID == c.ID
 }
 
 // fail answers a claim whose call failed.

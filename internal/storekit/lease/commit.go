@@ -15,29 +15,33 @@ import (
 // update is the work on one record.
 type update struct {
 	key    string
+	isJob  bool // it is the record of a job
 	claims []*driver.Claim
 	decode func(data string) (Record, error)
 	apply  func(*update) // changes edit; called again after each conflict
 	group  *group        // may be nil
 
-	edit *edit // nil if the record must be read
-	done bool
-	err  error
+	edit         *edit  // nil if the record must be read
+	patch        *Patch // the edit, if it is written as one
+	holdsPatches bool   // patch is not the edit, but makes way for it
+	done         bool
+	err          error
 }
 
 // commit reads, edits and writes the records until each update has succeeded or failed.
 func (s *Store) commit(ctx context.Context, updates []*update) {
 	for _, u := range updates {
-		s.editCached(u)
+		s.editCached(u, len(updates) == 1)
 	}
-	pause := backoff.Exponential{Min: time.Millisecond, Max: 64 * time.Millisecond}
+	var pause backoff.Exponential
 	for attempt := 0; ; attempt++ {
-		s.read(ctx, updates)
+		s.read(ctx, updates, attempt)
 		s.write(ctx, updates, attempt)
 		if updates = filter(updates, func(u *update) bool { return !u.done }); len(updates) == 0 {
 			return
 		}
 		if attempt > 0 { // the first usually ends with a create, or an outdated cached view
+			pause.Min, pause.Max = s.retryPauses(ctx, updates)
 			backoff.Sleep(ctx, pause.Next())
 		}
 		if ctx.Err() != nil {
@@ -47,22 +51,46 @@ func (s *Store) commit(ctx context.Context, updates []*update) {
 	}
 }
 
+// retryPauses returns the range of the pauses after conflicts. A record takes one compare-and-swap
+// per round trip, so claims that have nothing to lose by waiting leave those to the others.
+func (s *Store) retryPauses(ctx context.Context, updates []*update) (least, most time.Duration) {
+	least, most = time.Millisecond, 64*time.Millisecond
+	if slices.ContainsFunc(updates, (*update).isUrgent) {
+		return least, most
+	}
+	roundTrip := s.roundTrip()
+	return max(least, roundTrip), max(most, min(16*roundTrip, groupDelay(ctx)))
+}
+
+// isUrgent is false for a compare-and-swap whose claims only ask for their first entry.
+func (u *update) isUrgent() bool {
+	return u.patch != nil || len(u.claims) == 0 ||
+		slices.ContainsFunc(u.claims, func(c *driver.Claim) bool { return c.Op != driver.Take || stateOf(c).wrote })
+}
+
+func (s *Store) roundTrip() time.Duration {
+	mean, _ := s.reads.Smoothed()
+	return mean
+}
+
 // editCached applies an update to the version that its only claim knows, if there is one.
-func (s *Store) editCached(u *update) {
+func (s *Store) editCached(u *update, mayPatch bool) {
 	if len(u.claims) != 1 {
 		return
 	}
 	now := driver.Now()
-	if v := cachedView(u.claims[0], now); v != nil {
+	if v := cachedView(u.claims[0], now, mayPatch && s.config.Patches); v != nil {
 		u.edit = s.newEdit(v, now)
 		if u.apply(u); !u.edit.changed { // only a write proves that v is current
 			u.edit = nil
+		} else if u.claims[0].Op == driver.Free {
+			u.edit.offer(u.claims[0], false)
 		}
 	}
 }
 
 // read reads the records that have no edit, and applies their updates.
-func (s *Store) read(ctx context.Context, updates []*update) {
+func (s *Store) read(ctx context.Context, updates []*update, attempt int) {
 	if updates = filter(updates, func(u *update) bool { return u.edit == nil }); len(updates) == 0 {
 		return
 	}
@@ -75,6 +103,7 @@ func (s *Store) read(ctx context.Context, updates []*update) {
 		return
 	}
 	took := driver.Now().Sub(sent)
+	s.reads.Observe(took)
 	for i, u := range updates {
 		snapshot := snapshots[i]
 		record, err := u.decode(snapshot.Data)
@@ -82,11 +111,14 @@ func (s *Store) read(ctx context.Context, updates []*update) {
 			u.fail(err)
 			continue
 		}
-		v := &view{Record: record, version: snapshot.Version, floor: snapshot.Floor, now: snapshot.Now, sent: sent, took: took}
+		v := &view{Record: record, data: snapshot.Data, version: snapshot.Version, floor: snapshot.Floor, now: snapshot.Now, sent: sent, took: took}
 		u.edit = s.newEdit(v, sent)
+		if s.config.Patches && attempt > 0 && v.acceptsPatches() {
+			u.edit.attempt = attempt
+		}
 		u.apply(u)
 		if len(u.claims) > 0 {
-			u.edit.offer()
+			u.edit.offer(u.claims[0], s.watcher == nil)
 		}
 		switch {
 		case !u.edit.changed:
@@ -125,9 +157,12 @@ func (s *Store) write(ctx context.Context, updates []*update, attempt int) {
 	if updates = filter(updates, func(u *update) bool { return !u.done && u.edit != nil }); len(updates) == 0 {
 		return
 	}
+	if s.config.Patches {
+		s.choosePatches(ctx, updates, attempt)
+	}
 	changes := make([]Change, len(updates))
 	for i, u := range updates {
-		changes[i] = u.edit.change(u.key)
+		changes[i] = u.edit.change(u.key, u.patch)
 		changes[i].Renewal = areRenewals(u.claims)
 		changes[i].Attempt = attempt
 	}
@@ -150,14 +185,17 @@ func (s *Store) write(ctx context.Context, updates []*update, attempt int) {
 			u.fail(err)
 		case receipts[i].Err != nil:
 			u.fail(receipts[i].Err)
-		case base.version != "" && receipts[i].Version != "":
+		case base.version != "" && receipts[i].Version != "" && !u.holdsPatches:
 			v := &view{Record: u.edit.Record, version: receipts[i].Version, now: base.now, sent: base.sent}
 			if !receipts[i].Now.IsZero() {
 				v.now, v.sent = receipts[i].Now, sent
 			}
+			if u.patch != nil {
+				v.version, v.patched = base.version, true // so a compare-and-swap of v fails
+			}
 			u.noteWrite(base, nil)
 			s.finish(u, v)
-			s.local.wake(u.key, &v.Record)
+			s.local.wake(u.key, &v.Record, base.data == "" && u.patch != nil && u.claims[0].Op == driver.Free)
 		}
 		u.edit = nil
 	}

@@ -19,7 +19,9 @@ const (
 // view is a record at one version. It is not changed once it is shared.
 type view struct {
 	Record
+	data    string // as it was read; "" after a write
 	version string
+	patched bool // Record lacks what others have written since version
 	floor   int64
 	now     time.Time      // the storage's clock,
 	sent    driver.Instant // as read by a call that began at this moment
@@ -37,6 +39,8 @@ type edit struct {
 	from             driver.Instant
 
 	expired []Entry // removed from the copy
+	granted []Entry // the new holders
+	attempt int     // how often the operation has started over, if the edit may become a patch
 	changed bool    // the answers hold only once the copy is written
 }
 
@@ -49,6 +53,9 @@ func (s *Store) newEdit(v *view, from driver.Instant) *edit {
 		latest: v.now.Add(s.config.Resolution + age + clock.Drift(age) + time.Millisecond - 1).UnixMilli(),
 	}
 	e.Holders, e.Waiters = e.unexpired(v.Holders), e.unexpired(v.Waiters)
+	if !s.config.Patches {
+		e.Epoch, e.PatchFrom, e.Freed = 0, 0, nil
+	}
 	return e
 }
 
@@ -67,21 +74,8 @@ func (e *edit) unexpired(entries []Entry) []Entry {
 	})
 }
 
-// offer gives each waiter whose turn has come a short time to claim the lock. So a dead
-// waiter delays the others only briefly, although waiters seldom renew their entries.
-func (e *edit) offer() {
-	n, _ := e.admitted(0)
-	for i := range n {
-		if w := &e.Waiters[i]; !w.Offered {
-			w.Offered, w.Until = true, min(w.Until, e.earliest+w.TTL)
-			e.changed = true
-		}
-	}
-}
-
 // change returns the write that stores the edit.
-func (e *edit) change(key string) Change {
-	e.Seq++
+func (e *edit) change(key string, patch *Patch) Change {
 	last := max(e.latest, e.Token/1000) // a token that counts microseconds may be ahead of the clock
 	for i := range e.Holders {
 		last = max(last, e.Holders[i].Until)
@@ -90,5 +84,10 @@ func (e *edit) change(key string) Change {
 	if e.Success != 0 {
 		keepUntil = time.UnixMilli(driver.MaxRecord) // the sweeps of every release obey it
 	}
-	return Change{Key: key, Version: e.base.version, Data: e.encode(), Holders: e.Holders, KeepUntil: keepUntil}
+	c := Change{Key: key, Version: e.base.version, Holders: e.Holders, KeepUntil: keepUntil, Patch: patch}
+	if patch == nil {
+		e.Seq++
+		c.Data = e.encode()
+	}
+	return c
 }

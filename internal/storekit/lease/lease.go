@@ -3,12 +3,13 @@
 // slots, the queue of waiters, Inspect, Break, detached locks and the records of jobs are all here.
 //
 // Each lock is one [Record] with its holders and waiters. Every operation reads it, edits
-// it and writes it back, and starts over after a conflict. Four rules make that safe:
+// it and writes it back, and starts over after a conflict. On some storage a contended record
+// is written as a [Patch], which seldom conflicts. Four rules make that safe:
 //
 //   - An entry ends at a time on the storage's clock. Its writer adds the TTL to an upper
 //     bound of that clock, and others compare with a lower bound.
 //   - A request that got no answer can only apply to the version that it read. Any later
-//     write voids it.
+//     write voids it. A patch can only apply to the epoch that it read, and a new epoch voids it.
 //   - A record is created empty, and only then claimed. So a late create takes no lock, and
 //     a token never comes from a time when the record did not exist.
 //   - Only a write that was confirmed in time proves that a claim has the lock. Reads may show
@@ -62,6 +63,10 @@ type Change struct {
 	KeepUntil time.Time // a Sweeper may remove the record after this time, which rarely changes
 	Renewal   bool      // it only renews locks, so Write may report a conflict although it was applied
 	Attempt   int       // how often the operation has started over
+
+	// Patch, if not nil, takes the place of Version and Data, and KeepUntil must not fall. It is
+	// applied if the record exists and meets its conditions. See Config.Patches.
+	Patch *Patch
 }
 
 // Receipt is the outcome of a [Change].
@@ -107,4 +112,5 @@ type Config struct {
 	Batch      int           // keys in one call; 0 stands for 1
 	RenewBatch int           // keys in one call for renewals, if that is more than Batch
 	Parallel   int           // backend calls at a time for one batch of claims; 0 stands for 1
+	Patches    bool          // Write applies Change.Patch
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -20,15 +21,22 @@ const (
 	MaxSlots      = 1000
 
 	entrySize = 170 // at most, as JSON, without the owner
+
+	maxEntrySize = entrySize + 3*256 // with the longest owner
 )
 
 // Record is the state of one lock, or under a [SuccessKey] that of one job.
 type Record struct {
-	Format  int     `json:"v"`
-	Seq     int64   `json:"seq"`             // counts writes, so that none leaves the record as it was
-	Token   int64   `json:"token,omitempty"` // the latest
-	Holders []Entry `json:"holders,omitempty"`
-	Waiters []Entry `json:"waiters,omitempty"`
+	Format int   `json:"v"`
+	Seq    int64 `json:"seq"`             // counts compare-and-swaps, so that none leaves the record as it was
+	Token  int64 `json:"token,omitempty"` // the latest
+
+	Epoch     int64   `json:"epoch,omitempty"`     // random: see [Patch]
+	PatchFrom int64   `json:"patchFrom,omitempty"` // no patches until a write after this time removes it
+	Freed     []Freed `json:"freed,omitzero"`      // by patches, in order. It only guides the choice of a slot
+
+	Holders []Entry `json:"holders,omitzero"`
+	Waiters []Entry `json:"waiters,omitzero"`
 	Success int64   `json:"success,omitempty"` // of a job: see driver.Recorder
 }
 
@@ -50,6 +58,11 @@ type Entry struct {
 	Offered  bool  `json:"offered,omitempty"`  // the waiter's turn has come
 }
 
+// Freed is a slot that has become free.
+type Freed struct {
+	Slot int `json:"free"`
+}
+
 // Decode parses the Data of a record.
 func Decode(data string) (Record, error) {
 	r := Record{Format: format}
@@ -66,19 +79,63 @@ func Decode(data string) (Record, error) {
 	return r, nil
 }
 
+// encode leaves empty lists out, unless patches may append to them.
 func (r *Record) encode() string {
-	data, _ := json.Marshal(r) //nolint:errchkjson // only strings, numbers and booleans
+	c := *r
+	for _, list := range []*[]Entry{&c.Holders, &c.Waiters} {
+		if len(*list) == 0 {
+			if *list = nil; c.Epoch != 0 {
+				*list = []Entry{}
+			}
+		}
+	}
+	data, _ := json.Marshal(&c) //nolint:errchkjson // only strings, numbers and booleans
 	return string(data)
 }
 
-func (r *Record) hasRoomFor(e *Entry) bool {
-	size := 2*entrySize + len(e.Owner)
+func (e *Entry) encode() string {
+	data, _ := json.Marshal(e) //nolint:errchkjson // only strings, numbers and booleans
+	return string(data)
+}
+
+func (r *Record) hasRoomFor(e *Entry) bool { return entrySize+len(e.Owner) <= r.room() }
+
+func freedText(slot int) string { return `{"free":` + strconv.Itoa(slot) + `}` }
+
+// room returns how many bytes are left for further entries.
+func (r *Record) room() int {
+	size := entrySize + len(r.Freed)*len(freedText(MaxSlots)+",")
 	for _, entries := range [][]Entry{r.Holders, r.Waiters} {
 		for i := range entries {
 			size += entrySize + len(entries[i].Owner)
 		}
 	}
-	return size <= MaxRecordSize
+	return MaxRecordSize - size
+}
+
+// commonOthers returns the Others of the entries, if there are any and they all agree.
+func (r *Record) commonOthers() (others int, ok bool) {
+	for _, entries := range [][]Entry{r.Holders, r.Waiters} {
+		if len(entries) > 0 {
+			return entries[0].Others, r.hasOnly(entries[0].Others)
+		}
+	}
+	return 0, false
+}
+
+func (r *Record) hasOnly(others int) bool {
+	differs := func(e Entry) bool { return e.Others != others }
+	return !slices.ContainsFunc(r.Holders, differs) && !slices.ContainsFunc(r.Waiters, differs)
+}
+
+// find returns the holder or waiter with this ID, or nil.
+func (r *Record) find(id string) *Entry {
+	for _, entries := range [][]Entry{r.Holders, r.Waiters} {
+		if i := indexOf(entries, id); i >= 0 {
+			return &entries[i]
+		}
+	}
+	return nil
 }
 
 // admitted returns how many waiters, from the front, can have the lock beside its holders,

@@ -8,6 +8,7 @@ import (
 
 // release removes the claim's entry, or keeps it until Keep has passed.
 func (e *edit) release(c *driver.Claim) driver.Answer {
+	e.voidLateWrite(stateOf(c))
 	if i := indexOf(e.Holders, c.ID); i >= 0 {
 		e.changed = true
 		if holder := &e.Holders[i]; c.Keep > 0 && !holder.Revoked { // after Break others may have it
@@ -23,6 +24,5 @@ func (e *edit) release(c *driver.Claim) driver.Answer {
 	}
 	// An entry that is missing early may have been removed by a write that a failover will lose.
 	e.changed = e.changed || indexOf(e.expired, c.ID) >= 0 || stateOf(c).confirmed.Load() > e.earliest
-	e.voidLateWrite(stateOf(c))
 	return driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/rtt"
 )
 
 var _ interface {
@@ -28,6 +29,7 @@ type Store struct {
 	local   localWaiters
 	groups  groups
 	sweeps  sweepSchedule
+	reads   rtt.Estimator
 }
 
 // New returns a Store, which owns the backend.

@@ -27,7 +27,8 @@ func (s *Store) nextAttempt(c *driver.Claim, e *edit) time.Duration {
 		return maxPoll + backoff.Jitter(maxPoll)
 	}
 	if s.watcher == nil {
-		return stateOf(c).pollInterval(ahead)
+		admitted, _ := e.admitted(0)
+		return max(stateOf(c).pollInterval(ahead, admitted)-e.base.took, time.Microsecond)
 	}
 	pause := min(maxWatch, waiterTTL(c)/4)
 	for _, entry := range slices.Concat(e.Holders, e.Waiters[:ahead]) {
@@ -36,8 +37,9 @@ func (s *Store) nextAttempt(c *driver.Claim, e *edit) time.Duration {
 	return max(pause, maxFirstPoll)
 }
 
-// pollInterval is short near the front of a queue that moves, and grows while it stands still.
-func (state *claimState) pollInterval(ahead int) time.Duration {
+// pollInterval is short near the front of a queue that moves, and grows while it stands still. It
+// includes the time of a read.
+func (state *claimState) pollInterval(ahead, admitted int) time.Duration {
 	now := driver.Now()
 	if state.advanced.IsZero() || state.ahead != ahead {
 		state.ahead, state.advanced = ahead, now
@@ -46,7 +48,7 @@ func (state *claimState) pollInterval(ahead int) time.Duration {
 	if ahead == 0 {
 		return min(max(still/4, minPoll), maxFirstPoll)
 	}
-	return min(time.Duration(ahead)*max(still/2, pollPerPlace), maxPoll)
+	return min(time.Duration(max(ahead-admitted, 1))*max(still/2, pollPerPlace), maxPoll)
 }
 
 // isDue reports whether a waiter's turn has come, or its entry is gone.
@@ -111,12 +113,13 @@ func (l *localWaiters) wait(ctx context.Context, key, id string) {
 	}
 }
 
-func (l *localWaiters) wake(key string, r *Record) {
+// wake wakes the waiters whose turn has come, or all if r is too old to tell.
+func (l *localWaiters) wake(key string, r *Record, all bool) {
 	admitted, _ := r.admitted(0)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i := range admitted {
-		if wake := l.byKey[key][r.Waiters[i].ID]; wake != nil {
+	for id, wake := range l.byKey[key] {
+		if all || indexOf(r.Waiters[:admitted], id) >= 0 {
 			wake()
 		}
 	}

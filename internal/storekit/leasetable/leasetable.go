@@ -62,6 +62,7 @@ func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Sto
 		Traits: driver.Traits{Guarantees: g, Slack: 5 * time.Millisecond, Calls: d.calls},
 		Prefix: o.Prefix, Location: strings.ToLower(t.name.schema + "." + t.name.table), // some servers ignore case
 		Resolution: d.resolution, Batch: maxBatch, RenewBatch: maxBatch,
+		Patches: d != SQLite, // which has no round trip
 	}
 	if !t.batches && d == MySQL { // the server lets concurrent commits share a flush
 		config.Traits.Calls, config.Batch, config.Parallel = 32, 1, 4

@@ -45,6 +45,8 @@ func (t *table) Write(ctx context.Context, changes []lease.Change) ([]lease.Rece
 		switch u := (rowUpdate{Change: &changes[i], old: old, next: rand.Int64(), receipt: &receipts[i]}); {
 		case c.Version == "":
 			creates = append(creates, u)
+		case c.Patch != nil:
+			alone = append(alone, u)
 		case t.dialect == Postgres || (renewals || t.batches) && len(c.Data) <= maxBatchedRecord:
 			together = append(together, u)
 		default:
@@ -139,14 +141,15 @@ func (t *table) insert(ctx context.Context, creates []rowUpdate) error {
 
 func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
 	if t.locked.has(u) {
-		if t.dialect == Postgres {
+		if t.dialect == Postgres && u.Patch == nil {
 			return t.updateBatch(ctx, []rowUpdate{u})
 		}
 		if free, err := t.skipLocked(ctx, []rowUpdate{u}); len(free) == 0 {
 			return err
 		}
 	}
-	n, err := t.update(ctx, []rowUpdate{u}, t.byName()+" SET version = ?, keep_until = ?, record = ? WHERE name = ? AND version = ?", u.args())
+	clauses, args := u.clauses()
+	n, err := t.update(ctx, []rowUpdate{u}, t.byName()+" "+clauses, args)
 	if errors.Is(err, errRowLock) {
 		t.locked.note(ctx, u, maxLockWait)
 		return nil

@@ -1,0 +1,211 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+)
+
+func patchingStore(backend lease.Backend) *lease.Store {
+	return lease.New(backend, lease.Config{Traits: leaseTraits, Resolution: time.Microsecond, Patches: true})
+}
+
+func patchingLocker(t *testing.T, backend lease.Backend) lock.Locker {
+	l, err := lock.New(patchingStore(backend))
+	expect.OK(t, err)
+	t.Cleanup(func() { l.Close() })
+	return l
+}
+
+type job struct{ requested, granted time.Time }
+
+// runJobs lets Lockers at a round trip of 20 ms run one job after another until ctx ends.
+func runJobs(ctx context.Context, t *testing.T, storage *records, lockers int, apart, lasts time.Duration, opt lock.Option) (jobs []job) {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for range lockers {
+		l := patchingLocker(t, distantRecords{storage, 20 * time.Millisecond})
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				requested := time.Now()
+				err := lock.Do(t.Context(), l, "name", func(context.Context, *lock.Handle) error {
+					mu.Lock()
+					jobs = append(jobs, job{requested, time.Now()})
+					mu.Unlock()
+					time.Sleep(lasts)
+					return nil
+				}, opt, lock.MaxWait(time.Minute), lock.Owner(`#!],"waiters":[,{"id":"slot":1}]}`))
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+		time.Sleep(apart)
+	}
+	wg.Wait()
+	return jobs
+}
+
+func TestLeaseSlots_ManyDistantLockers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const lasts, measured = 200 * time.Millisecond, 2 * time.Second
+		from := time.Now().Add(time.Second)
+		ctx, cancel := context.WithDeadline(t.Context(), from.Add(measured))
+		defer cancel()
+		jobs := runJobs(ctx, t, newRecords(time.Microsecond), 50, 1300*time.Microsecond, lasts, lock.Slots(20))
+		var worked time.Duration
+		for _, j := range jobs {
+			began := j.granted.Sub(from)
+			worked += max(0, min(began+lasts, measured)-max(began, 0))
+			if slices.ContainsFunc(jobs, func(later job) bool {
+				// Neighbors whose turns come together may claim their slots in any order.
+				return later.requested.Sub(j.requested) >= lasts && j.granted.Sub(later.granted) >= lasts
+			}) {
+				t.Errorf("the request at %v was passed over until %v", j.requested.Sub(from), j.granted.Sub(from))
+			}
+		}
+		atWork := worked.Seconds() / measured.Seconds()
+		if t.Logf("%.1f of 20 slots were at work", atWork); atWork < 15 {
+			t.Error("want 15")
+		}
+	})
+}
+
+// Together they renew more often than once per round trip.
+func TestLeaseRenew_ManyDistantHolders(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		storage := distantRecords{newRecords(time.Microsecond), 250 * time.Millisecond}
+		var wg sync.WaitGroup
+		for range 30 {
+			l := patchingLocker(t, storage)
+			wg.Go(func() {
+				err := lock.Do(t.Context(), l, "name", func(context.Context, *lock.Handle) error {
+					time.Sleep(20 * time.Second)
+					return nil
+				}, lock.Shared(), lock.TTL(5*time.Second), lock.MaxWait(time.Minute))
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
+
+// The readers patch the record several times per round trip.
+func TestLeaseWrite_BesideManyPatches(t *testing.T) {
+	for name, write := range map[string]func(context.Context, *testing.T, lease.Backend) error{
+		"a writer": func(ctx context.Context, t *testing.T, storage lease.Backend) error {
+			c := &driver.Claim{Name: "name", ID: "writer", TTL: time.Second, Queue: true}
+			if patchingStore(storage).Do(ctx, []*driver.Claim{c}); c.State != driver.Queued {
+				return fmt.Errorf("state %d: %w", c.State, c.Err)
+			}
+			return nil
+		},
+		"a release without patches": func(ctx context.Context, t *testing.T, storage lease.Backend) error {
+			for key := lease.Key("", "name"); ctx.Err() == nil; {
+				read, err := storage.Read(ctx, []string{key})
+				expect.OK(t, err)
+				receipts, err := storage.Write(ctx, []lease.Change{{Key: key, Version: read[0].Version, Data: read[0].Data}})
+				if expect.OK(t, err); receipts[0].Version != "" {
+					break
+				}
+			}
+			return ctx.Err()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				storage := newRecords(time.Microsecond)
+				time.Sleep(2500 * time.Millisecond)
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				var wg sync.WaitGroup
+				wg.Go(func() { runJobs(ctx, t, storage, 20, 5*time.Millisecond, 40*time.Millisecond, lock.Shared()) })
+				time.Sleep(500 * time.Millisecond)
+				if err := write(ctx, t, distantRecords{storage, 15 * time.Millisecond}); err != nil {
+					t.Error(err)
+				}
+				cancel()
+				wg.Wait()
+			})
+		})
+	}
+}
+
+// countedPatches counts the patches among its writes.
+type countedPatches struct {
+	*records
+	n atomic.Int64
+}
+
+func (c *countedPatches) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
+	if changes[0].Patch != nil {
+		c.n.Add(1)
+	}
+	return c.records.Write(ctx, changes)
+}
+
+func TestLeasePatch_AfterOlderRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		storage := &countedPatches{records: newRecords(time.Microsecond)}
+		ask(t, leaseStore(storage), &driver.Claim{ID: "older", Others: driver.Any}, driver.Take, driver.Granted)
+		s, c := patchingStore(storage), &driver.Claim{ID: "newer", Others: driver.Any}
+		ask(t, s, c, driver.Take, driver.Granted)
+		ask(t, s, &driver.Claim{ID: "second", Others: driver.Any}, driver.Take, driver.Granted)
+		for range 2 {
+			time.Sleep(16 * time.Second)
+			ask(t, s, c, driver.Renew, driver.Granted)
+		}
+		before := storage.n.Load()
+		ask(t, s, &driver.Claim{ID: "third", Others: driver.Any}, driver.Take, driver.Granted)
+		if before != 0 || storage.n.Load() != 1 {
+			t.Errorf("%d patches soon after the older release's write, and %d in all", before, storage.n.Load())
+		}
+	})
+}
+
+func TestLeasePatch_ArrivesLate(t *testing.T) {
+	for _, twice := range []bool{false, true} {
+		storage := &delayedWrite{records: newRecords(time.Microsecond)}
+		s, c := patchingStore(storage), &driver.Claim{ID: "late", Others: 1}
+		ask(t, s, &driver.Claim{ID: "first", Others: 1}, driver.Take, driver.Granted)
+		storage.delay = true
+		if ask(t, s, c, driver.Take, driver.Unknown); storage.late[0].Patch == nil {
+			t.Fatal("the write is no patch")
+		}
+		if twice {
+			_, err := storage.Write(t.Context(), storage.late)
+			expect.OK(t, err)
+		}
+		ask(t, s, c, driver.Free, driver.Gone)
+		_, err := storage.Write(t.Context(), storage.late)
+		expect.OK(t, err)
+		ask(t, s, &driver.Claim{ID: "next", Others: 1}, driver.Take, driver.Granted)
+	}
+}
+
+func TestLeasePatch_SkipsDeadWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		storage := newRecords(time.Microsecond)
+		s, holder := patchingStore(storage), &driver.Claim{ID: "holder", Others: 1}
+		ask(t, s, &driver.Claim{ID: "stays", Others: 1}, driver.Take, driver.Granted)
+		ask(t, s, holder, driver.Take, driver.Granted)
+		ask(t, s, &driver.Claim{ID: "dead", Others: 1, Queue: true}, driver.Take, driver.Queued)
+		ask(t, s, holder, driver.Free, driver.Gone) // without a read, so it offers nothing
+		_, err := patchingLocker(t, storage).Acquire(t.Context(), "name", lock.Slots(2), lock.MaxWait(1300*time.Millisecond))
+		expect.OK(t, err)
+	})
+}
