@@ -159,8 +159,8 @@ func (e *edit) limitGrants(p *Patch) (ok bool) {
 			if e.base.Token == 0 || len(e.granted) > 1 {
 				return false
 			}
-			const token = `"token":%d,"epoch"`
-			p.mustReplace(fmt.Sprintf(token, e.base.Token), fmt.Sprintf(token, e.Token))
+			const field = `"token":%d,"epoch"`
+			p.mustReplace(fmt.Sprintf(field, e.base.Token), fmt.Sprintf(field, e.Token))
 			p.limit(`"token":`, 1+len(e.base.Holders))
 		case slot.Is(h.Others):
 			var former string
