@@ -209,3 +209,43 @@ func TestLeasePatch_SkipsDeadWaiter(t *testing.T) {
 		expect.OK(t, err)
 	})
 }
+
+// staleReads answers reads from an earlier state, as a primary does that a failover has replaced.
+type staleReads struct {
+	*records
+	once []lease.Snapshot
+}
+
+func (s *staleReads) Read(ctx context.Context, keys []string) ([]lease.Snapshot, error) {
+	if stale := s.once; stale != nil {
+		s.once = nil
+		return stale, nil
+	}
+	return s.records.Read(ctx, keys)
+}
+
+func TestLeaseRevoke_FirstAttemptLostInFailover(t *testing.T) {
+	storage := &staleReads{records: newRecords(time.Microsecond)}
+	s, c, key := patchingStore(storage), &driver.Claim{ID: "holder"}, lease.Key("", "name")
+	ask(t, s, c, driver.Take, driver.Granted)
+	replicated := storage.byKey[key]
+	expect.OK(t, s.Revoke(t.Context(), driver.Entry{Name: "name", ID: c.ID}))
+	lost, err := storage.Read(t.Context(), []string{key})
+	expect.OK(t, err)
+	storage.byKey[key], storage.once = replicated, lost
+	expect.OK(t, s.Revoke(t.Context(), driver.Entry{Name: "name", ID: c.ID}))
+	ask(t, s, c, driver.Renew, driver.Gone)
+}
+
+func TestLeasePatch_SlotTakenMeanwhile(t *testing.T) {
+	storage := &delayedWrite{records: newRecords(time.Microsecond)}
+	s := patchingStore(storage)
+	ask(t, s, &driver.Claim{ID: "first", Others: 9}, driver.Take, driver.Granted)
+	storage.delay = true
+	ask(t, s, &driver.Claim{ID: "late", Others: 9}, driver.Take, driver.Unknown)
+	ask(t, s, &driver.Claim{ID: "sooner", Others: 9}, driver.Take, driver.Granted)
+	receipts, err := storage.Write(t.Context(), storage.late)
+	if expect.OK(t, err); storage.late[0].Patch == nil || receipts[0].Version != "" {
+		t.Errorf("a second claim got the slot, by the patch %+v", storage.late[0].Patch)
+	}
+}

@@ -90,7 +90,7 @@ func (r *records) write(changes []lease.Change) commit {
 
 func (r *records) patched(data string, p *lease.Patch) (_ string, applies bool) {
 	for _, c := range p.Conditions {
-		if n := strings.Count(data, c.Text); n < c.Min || n > c.Max && r.flaw != "a patch ignores its limits" {
+		if n := strings.Count(data, c.Text); (n < c.Min || n > c.Max) && r.flaw != "a patch ignores its conditions" {
 			return data, false
 		}
 	}
@@ -231,7 +231,7 @@ func leaseStores(w *world) func(int) driver.Store {
 		if storage.resolution == time.Second {
 			return lease.New(watchedRecords{remoteRecords{storage, w}}, config)
 		}
-		config.Patches = w.seed%8 != 0 || i > 0 || w.flaw == "a patch ignores its limits"
+		config.Patches = w.seed%8 != 0 || i > 0 || w.flaw == "a patch ignores its conditions"
 		return lease.New(remoteRecords{storage, w}, config)
 	}
 }
@@ -243,7 +243,7 @@ func TestLeaseSimulatorFinds_Long(t *testing.T) {
 	for flaw, says := range map[string]string{
 		"a write ignores the version":                         "hold|token|is free, and|one slot|no longer held",
 		"a write is confirmed without the standby":            "hold|token|one slot",
-		"a patch ignores its limits":                          "hold|token|one slot",
+		"a patch ignores its conditions":                      "hold|token|is free, and|one slot|no longer held",
 		"a deleted record restarts its tokens":                "token",
 		"the clock is coarser than it says":                   "hold|token|one slot",
 		jobFlaw + "a sweep removes records":                   string(RuleOnce + "|" + RuleRecord),

@@ -82,6 +82,11 @@ func (e *edit) patch(claims []*driver.Claim) *Patch {
 			p.limit(entryStart+`"`+c.ID+`"`, 0)
 		}
 	}
+	for i := range base.Holders { // so does Revoke, which has no claim: a failover may have lost what it read
+		if h := &base.Holders[i]; h.Revoked && len(claims) == 0 {
+			p.require(h.encode())
+		}
+	}
 	if !e.limitGrants(p) {
 		return nil
 	}
