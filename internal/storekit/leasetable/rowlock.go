@@ -39,6 +39,12 @@ func (l *lockedRows) has(u rowUpdate) bool {
 	return ok && row.version == u.old
 }
 
+func (l *lockedRows) forget(key string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.byKey, key)
+}
+
 // note records that u's row has been locked for the given time. It fails u if the row has been
 // locked for too long, since the other claims of the call wait for its answer.
 func (l *lockedRows) note(ctx context.Context, u rowUpdate, waited time.Duration) {

@@ -156,6 +156,7 @@ func (t *table) updateOne(ctx context.Context, u rowUpdate) error {
 	}
 	if n > 0 && err == nil {
 		u.applied()
+		t.locked.forget(u.Key) // after a patch, the claim still knows only the old version
 	}
 	return err
 }
