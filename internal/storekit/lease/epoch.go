@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
@@ -38,7 +39,7 @@ func epochText(epoch int64) string { return fmt.Sprintf(`"epoch":%d,`, epoch) }
 // choosePatches decides how each edit is written. A patch takes a call of its own, so a batch has
 // only a few, and only after a conflict.
 func (s *Store) choosePatches(ctx context.Context, updates []*update, attempt int) {
-	left, roundTrip := maxPatches, s.roundTrip()
+	left, roundTrip := maxPatches, s.reads.Min()
 	if attempt == 0 && len(updates) > 1 {
 		left = 0
 	}
@@ -57,13 +58,20 @@ func (s *Store) choosePatches(ctx context.Context, updates []*update, attempt in
 			}
 			continue
 		}
-		if left--; !areRenewals(u.claims) {
-			gap = max(gap, e.gapLeft(roundTrip))
-		}
+		left--
+		gap = max(gap, e.gapLeft(roundTrip))
 	}
-	if gap > 0 {
+	if gap > 0 && !slices.ContainsFunc(updates, func(u *update) bool { return u.renewsLate(gap) }) {
 		backoff.Sleep(ctx, gap)
 	}
+}
+
+// renewsLate reports whether the update renews a lock that would have less than half its TTL left after a pause.
+func (u *update) renewsLate(pause time.Duration) bool {
+	return slices.ContainsFunc(u.claims, func(c *driver.Claim) bool {
+		held := u.edit.base.find(c.ID)
+		return c.Op == driver.Renew && held != nil && held.left(u.edit.latest)-pause < c.TTL/2
+	})
 }
 
 // startEpoch prepares the edit for a compare-and-swap.

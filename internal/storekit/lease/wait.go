@@ -28,7 +28,7 @@ func (s *Store) nextAttempt(c *driver.Claim, e *edit) time.Duration {
 	}
 	if s.watcher == nil {
 		admitted, _ := e.admitted(0)
-		return max(stateOf(c).pollInterval(ahead, admitted)-e.base.took, time.Microsecond)
+		return max(stateOf(c).pollInterval(ahead, admitted, c.Others)-e.base.took, time.Microsecond)
 	}
 	pause := min(maxWatch, waiterTTL(c)/4)
 	for _, entry := range slices.Concat(e.Holders, e.Waiters[:ahead]) {
@@ -39,7 +39,7 @@ func (s *Store) nextAttempt(c *driver.Claim, e *edit) time.Duration {
 
 // pollInterval is short near the front of a queue that moves, and grows while it stands still. It
 // includes the time of a read.
-func (state *claimState) pollInterval(ahead, admitted int) time.Duration {
+func (state *claimState) pollInterval(ahead, admitted, others int) time.Duration {
 	now := driver.Now()
 	if state.advanced.IsZero() || state.ahead != ahead {
 		state.ahead, state.advanced = ahead, now
@@ -48,7 +48,9 @@ func (state *claimState) pollInterval(ahead, admitted int) time.Duration {
 	if ahead == 0 {
 		return min(max(still/4, minPoll), maxFirstPoll)
 	}
-	return min(time.Duration(max(ahead-admitted, 1))*max(still/2, pollPerPlace), maxPoll)
+	places := time.Duration(max(ahead-admitted, 1))
+	turns := 1 + (places-1)/(time.Duration(others)+1) // all slots of a semaphore may become free at once
+	return min(max(turns*still/2, places*pollPerPlace), maxPoll)
 }
 
 // isDue reports whether a waiter's turn has come, or its entry is gone.
