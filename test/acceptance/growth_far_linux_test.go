@@ -65,16 +65,19 @@ func BenchmarkGrowthFarSemaphore(b *testing.B) {
 			defer closeLockers(l.lockers)
 			var atWork float64
 			var passed int
+			var lead time.Duration
 			for b.Loop() {
 				from := time.Now().Add(rampUp)
 				grants, err := l.runJobs(bounded(b), slots, from.Add(lasts))
 				must(b, err)
-				atWork, passed = slotsAtWork(grants, from, from.Add(lasts)), mostPassed(grants)
+				atWork = slotsAtWork(grants, from, from.Add(lasts))
+				passed, lead = mostPassed(grants, from)
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(atWork, "slots-at-work")
 			b.ReportMetric(float64(passed), "most-passed")
-			publish(b, "semaphore", []string{s.store}, 1, fmt.Sprintf("%.1f", atWork), strconv.Itoa(passed))
+			b.ReportMetric(float64(lead.Milliseconds()), "ms-passed-by")
+			publish(b, "semaphore", []string{s.store}, 1, fmt.Sprintf("%.1f", atWork), strconv.Itoa(passed), strconv.FormatInt(lead.Milliseconds(), 10))
 		})
 	}
 }
@@ -111,16 +114,17 @@ func slotsAtWork(grants []slotGrant, from, to time.Time) float64 {
 	return worked.Seconds() / to.Sub(from).Seconds()
 }
 
-// mostPassed ignores requests within jobTime of each other: the network may reorder those.
-func mostPassed(grants []slotGrant) (most int) {
+// mostPassed returns the most grants that came before that of an earlier request, and their longest
+// lead. It ignores requests before from, and within jobTime of each other: the network may reorder those.
+func mostPassed(grants []slotGrant, from time.Time) (most int, lead time.Duration) {
 	for _, waiter := range grants {
 		passed := 0
 		for _, g := range grants {
-			if g.requested.Sub(waiter.requested) >= jobTime && g.granted.Before(waiter.granted) {
-				passed++
+			if waiter.requested.After(from) && g.requested.Sub(waiter.requested) >= jobTime && g.granted.Before(waiter.granted) {
+				passed, lead = passed+1, max(lead, waiter.granted.Sub(g.granted))
 			}
 		}
 		most = max(most, passed)
 	}
-	return most
+	return most, lead
 }
