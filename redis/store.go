@@ -51,7 +51,12 @@ func (s *store) Traits() driver.Traits {
 }
 
 // MaxCalls lets calls to a distant server overlap, each on a connection of its own.
-func (*store) MaxCalls() int { return 16 }
+func (s *store) MaxCalls() int {
+	if s.pool == nil && s.owned == nil { // renewals need the same small pipeline pool of the user's client
+		return 0
+	}
+	return 16
+}
 
 // Warnings implements [driver.Warner].
 func (s *store) Warnings() []string {

@@ -51,8 +51,15 @@ func (s *store) Traits() driver.Traits {
 	}, Slack: 2 * time.Millisecond, Batch: maxBatch, Calls: 4, Prompt: true, SameName: true}
 }
 
-// MaxCalls lets calls to distant servers overlap, each on connections of its own.
-func (*store) MaxCalls() int { return 16 }
+// MaxCalls lets calls to distant servers overlap, each on connections of its own. Two of a pool are
+// left for renewals and for a request that still hangs.
+func (s *store) MaxCalls() int {
+	calls := 16
+	for _, n := range s.nodes {
+		calls = min(calls, n.client.base.Options().PoolSize-2)
+	}
+	return calls
+}
 
 // Do implements [driver.Store].
 func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
