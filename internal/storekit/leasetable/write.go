@@ -53,9 +53,8 @@ func (t *table) Write(ctx context.Context, changes []lease.Change) ([]lease.Rece
 			alone = append(alone, u)
 		}
 	}
-	err := t.create(ctx, creates)
+	var err error
 	switch {
-	case err != nil:
 	case len(together) < 2:
 		alone, together = append(alone, together...), nil
 	case t.dialect == Postgres:
@@ -77,6 +76,7 @@ func (t *table) Write(ctx context.Context, changes []lease.Change) ([]lease.Rece
 			return nil, err
 		}
 	}
+	t.create(ctx, creates) // last, since it may wait for a lock
 	return receipts, nil
 }
 
@@ -99,27 +99,26 @@ func keysOf(updates []rowUpdate) []string {
 
 // create inserts the rows in one statement. On MySQL another transaction may have locked the gap
 // where one of them belongs. That must not fail the others, so each then gets its own statement.
-func (t *table) create(ctx context.Context, creates []rowUpdate) error {
-	switch err := t.insert(ctx, creates); {
-	case !errors.Is(err, errRowLock):
-		return err
-	case len(creates) == 1:
-		creates[0].receipt.Err = err
-		return nil
+func (t *table) create(ctx context.Context, creates []rowUpdate) {
+	err := t.insert(ctx, creates)
+	if !errors.Is(err, errRowLock) || len(creates) == 1 {
+		for _, u := range creates {
+			if !errors.Is(err, lease.ErrConflict) {
+				u.receipt.Err = err
+			}
+		}
+		return
 	}
 	var wg sync.WaitGroup
-	running := make(chan struct{}, t.dialect.maxCalls)
+	running := make(chan struct{}, max(t.dialect.maxCalls/2, 1)) // renewals need connections too
 	for _, u := range creates {
 		running <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-running }()
-			if err := t.insert(ctx, []rowUpdate{u}); !errors.Is(err, lease.ErrConflict) {
-				u.receipt.Err = err
-			}
+			t.create(ctx, []rowUpdate{u})
 		})
 	}
 	wg.Wait()
-	return nil
 }
 
 // insert sorts its rows, so that two batches cannot deadlock.
