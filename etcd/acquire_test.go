@@ -28,7 +28,7 @@ func TestAcquire_UncontendedAsksForNoPlace(t *testing.T) {
 			withPlace.Add(1)
 		}
 	})))
-	for i := range maxUncontended {
+	for i := range 2 * maxUncontended { // one that was hedged may not count
 		must(t, waitingClaim(st, fmt.Sprint(i)).Take(t.Context()))
 	}
 	before := withPlace.Load()

@@ -21,7 +21,7 @@ func (c zkQueueClient) prepare(_ context.Context, name string) error {
 	return err
 }
 
-func (c zkQueueClient) acquire(_ context.Context, name string) (hold, error) {
+func (c zkQueueClient) acquire(ctx context.Context, name string) (hold, error) {
 	parent := "/" + name
 	path, err := c.c.Create(parent+"/n-", nil, zk.FlagEphemeral|zk.FlagSequence, openToAll)
 	if err != nil {
@@ -38,5 +38,10 @@ func (c zkQueueClient) acquire(_ context.Context, name string) (hold, error) {
 	if err != nil || !exists {
 		return h, err
 	}
-	return h, (<-deleted).Err
+	select {
+	case event := <-deleted:
+		return h, event.Err
+	case <-ctx.Done():
+		return h, ctx.Err()
+	}
 }

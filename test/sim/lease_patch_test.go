@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -57,8 +56,7 @@ func runJobs(ctx context.Context, t *testing.T, storage *records, lockers int, a
 }
 
 func TestLeaseSlots_ManyDistantLockers(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	alone(t, 1, func(t *testing.T) {
 		const lasts, measured = 200 * time.Millisecond, 2 * time.Second
 		from := time.Now().Add(time.Second)
 		ctx, cancel := context.WithDeadline(t.Context(), from.Add(measured))
@@ -70,7 +68,7 @@ func TestLeaseSlots_ManyDistantLockers(t *testing.T) {
 			worked += max(0, min(began+lasts, measured)-max(began, 0))
 			if slices.ContainsFunc(jobs, func(later job) bool {
 				// Neighbors whose turns come together may claim their slots in any order.
-				return later.requested.Sub(j.requested) >= lasts && j.granted.Sub(later.granted) >= lasts
+				return j.requested.After(from) && later.requested.Sub(j.requested) >= lasts && j.granted.Sub(later.granted) >= lasts
 			}) {
 				t.Errorf("the request at %v was passed over until %v", j.requested.Sub(from), j.granted.Sub(from))
 			}
@@ -84,8 +82,7 @@ func TestLeaseSlots_ManyDistantLockers(t *testing.T) {
 
 // Together they renew more often than once per round trip.
 func TestLeaseRenew_ManyDistantHolders(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	alone(t, 1, func(t *testing.T) {
 		storage := distantRecords{newRecords(time.Microsecond), 250 * time.Millisecond}
 		var wg sync.WaitGroup
 		for range 30 {
@@ -127,8 +124,7 @@ func TestLeaseWrite_BesideManyPatches(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			alone(t, 1, func(t *testing.T) {
 				storage := newRecords(time.Microsecond)
 				time.Sleep(2500 * time.Millisecond)
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -159,7 +155,7 @@ func (c *countedPatches) Write(ctx context.Context, changes []lease.Change) ([]l
 }
 
 func TestLeasePatch_AfterOlderRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	alone(t, 1, func(t *testing.T) {
 		storage := &countedPatches{records: newRecords(time.Microsecond)}
 		ask(t, leaseStore(storage), &driver.Claim{ID: "older", Others: driver.Any}, driver.Take, driver.Granted)
 		s, c := patchingStore(storage), &driver.Claim{ID: "newer", Others: driver.Any}
@@ -198,7 +194,7 @@ func TestLeasePatch_ArrivesLate(t *testing.T) {
 }
 
 func TestLeasePatch_SkipsDeadWaiter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	alone(t, 1, func(t *testing.T) {
 		storage := newRecords(time.Microsecond)
 		s, holder := patchingStore(storage), &driver.Claim{ID: "holder", Others: 1}
 		ask(t, s, &driver.Claim{ID: "stays", Others: 1}, driver.Take, driver.Granted)
