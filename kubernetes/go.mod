@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-logr/logr v1.4.3
-	github.com/interlock-go/lock v0.0.0-20261226235633-1d7a0c2cff4b
+	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20261226235633-1d7a0c2cff4b
+	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
 )
 
 require (

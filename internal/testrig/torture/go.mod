@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20261226235633-1d7a0c2cff4b
+	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
