@@ -92,7 +92,7 @@ local function census()
   for i, holder in ipairs(holders) do
     local who, allows, number = string.match(holder, '^(%S+) (%d+)#?(%d*)')
     allows, number = tonumber(allows), number ~= '' and tonumber(number)
-    mixed = mixed or i > 1 and allows ~= room
+    mixed = mixed or i > 1 and room ~= allows
     room = math.min(room, allows)
     if number then
       taken[number] = who

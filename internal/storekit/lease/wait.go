@@ -48,9 +48,9 @@ func (state *claimState) pollInterval(ahead, admitted, others int) time.Duration
 	if ahead == 0 {
 		return min(max(still/4, minPoll), maxFirstPoll)
 	}
-	places := time.Duration(max(ahead-admitted, 1))
-	turns := 1 + (places-1)/(time.Duration(others)+1) // all slots of a semaphore may become free at once
-	return min(max(turns*still/2, places*pollPerPlace), maxPoll)
+	places := max(ahead-admitted, 1)
+	turns := 1 + (places-1)/(min(others, MaxWaiters)+1) // all slots of a semaphore may become free at once
+	return min(max(time.Duration(turns)*still/2, time.Duration(places)*pollPerPlace), maxPoll)
 }
 
 // isDue reports whether a waiter's turn has come, or its entry is gone.
