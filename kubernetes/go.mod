@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-logr/logr v1.4.3
-	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
+	github.com/interlock-go/lock v0.0.0-20261227004527-f81d40997c50
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/client-go v0.37.2

@@ -3,7 +3,7 @@ module github.com/interlock-go/lock/lockotel
 go 1.26.0
 
 require (
-	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
+	github.com/interlock-go/lock v0.0.0-20261227004527-f81d40997c50
 	go.opentelemetry.io/otel v1.45.0
 	go.opentelemetry.io/otel/metric v1.45.0
 	go.opentelemetry.io/otel/sdk v1.45.0

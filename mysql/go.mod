@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
+	github.com/interlock-go/lock v0.0.0-20261227004527-f81d40997c50
 )
 
 require (

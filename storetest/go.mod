@@ -4,7 +4,7 @@ module github.com/interlock-go/lock/storetest
 go 1.26.0
 
 require (
-	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
+	github.com/interlock-go/lock v0.0.0-20261227004527-f81d40997c50
 	github.com/moby/moby/api v1.56.1
 	github.com/moby/moby/client v0.6.2
 	github.com/testcontainers/testcontainers-go v0.45.0

@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20261227002411-0bed85e403af
+	github.com/interlock-go/lock v0.0.0-20261227004527-f81d40997c50
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
