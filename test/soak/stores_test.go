@@ -94,9 +94,11 @@ var clusters = map[string]store{
 	"zookeeper-cluster": {setup: "zookeeper-cluster"},
 }
 
-// onRequest are stores that only scripts/soak runs: they are slow to start, or need
+// onRequest are stores that only scripts/soak runs: they are slow to start, repeat another, or need
 // scripts/extra-servers.
 var onRequest = map[string]store{
+	"postgres":      {setup: "postgres"},
+	"mysql":         {setup: "mysql"},
 	"mariadb-table": {setup: "mariadb-table"},
 	"mysql-table":   {setup: "mysql-table"},
 	"sqlite-table":  {setup: "sqlite-table", query: "busy_timeout=100"},
