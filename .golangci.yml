@@ -58,11 +58,11 @@ linters:
     depguard:
       rules:
         library:
-          files: ["$all", "!$test", "!**/internal/testrig/testserver/*.go", "!**/test/**", "!**/internal/testrig/expect/*.go", "!**/internal/testrig/golden/*.go", "!**/examples/**", "!**/storetest/**"]
+          files: ["$all", "!$test", "!**/internal/harness/testserver/*.go", "!**/test/**", "!**/internal/testrig/expect/*.go", "!**/internal/testrig/golden/*.go", "!**/examples/**", "!**/storetest/**"]
           deny:
-            - {pkg: github.com/interlock-go/lock/internal/testrig/testserver, desc: for tests only}
-            - {pkg: github.com/testcontainers, desc: "for tests only, through internal/testrig/testserver"}
-            - {pkg: github.com/moby, desc: "for tests only, through internal/testrig/testserver"}
+            - {pkg: github.com/interlock-go/lock/internal/harness/testserver, desc: for tests only}
+            - {pkg: github.com/testcontainers, desc: "for tests only, through internal/harness/testserver"}
+            - {pkg: github.com/moby, desc: "for tests only, through internal/harness/testserver"}
             - {pkg: github.com/interlock-go/lock/test/sim, desc: for tests only}
             - {pkg: github.com/alicebob, desc: "for tests only, through test/sim"}
             - {pkg: testing, desc: conformance works with any T}
@@ -132,18 +132,18 @@ linters:
           - gocritic   # an Example ends with log.Fatal
       - path: ^(examples/|cmd/)|^main\.go
         linters: [forbidigo] # programs print
-      - path: ^(cmd/interlock|internal/testrig/torture)/ # the other end of the pipe may be dead, and that shows when it closes
+      - path: ^(cmd/interlock|internal/harness/torture)/ # the other end of the pipe may be dead, and that shows when it closes
         linters: [errchkjson]
       - path: ^examples/ # the same, of a worker
         linters: [errchkjson, errcheck]
-      - path: ^(test|internal/testrig/(child|testserver|nameserver|expect|golden))/ # tests' own tools
+      - path: ^(test|internal/testrig|internal/harness/(child|testserver|nameserver))/ # tests' own tools
         linters: [errcheck, errname, gosec, nilnil, gocritic]
       - path: ^lock\.go$ # package driver documents what is passed on
         linters: [revive]
         text: comment on exported type
       - path: ^all/ # links the stores for its importers
         linters: [revive]
-      - path: conformance/child|^internal/testrig/torture/
+      - path: conformance/child|^internal/harness/torture/
         linters: [musttag] # the same program reads what it wrote
 
 formatters:

@@ -8,7 +8,7 @@ import (
 	"github.com/interlock-go/lock"
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/config"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // backends are the URLs of one store of each kind, and the fencing that each

@@ -14,7 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/clock"
-	"github.com/interlock-go/lock/internal/testrig/nameserver"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
 )
 
 // Child returns at once, unless this process is a child of the suite. Then it carries out

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/testrig/nameserver"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
 )
 
 // hostName is the name by which a child reaches the server. Each check has its own nameserver.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // preamble declares what the pages' Go uses and does not show. A block of
@@ -93,7 +93,7 @@ func TestGoCompiles(t *testing.T) {
 	if err := os.WriteFile(list, replace, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.CommandContext(t.Context(), "go", "build", child.RaceFlag(), "-overlay", list, "-o", os.DevNull, "./pages").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "build", expect.RaceFlag(), "-overlay", list, "-o", os.DevNull, "./pages").CombinedOutput()
 	if err != nil {
 		t.Errorf("the Go in the pages does not compile: %v\n%s", err, out)
 	}

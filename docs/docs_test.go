@@ -16,7 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	_ "github.com/interlock-go/lock/all"
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 var update = flag.Bool("update", false, "write what is made from the code into the pages")
@@ -82,7 +82,7 @@ func (s section) replace(t *testing.T, text string) {
 // TestCommandHelp compares docs/command.md with the command's own help.
 func TestCommandHelp(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "interlock")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", child.RaceFlag(), "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", expect.RaceFlag(), "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
 		t.Fatalf("building the command: %v\n%s", err, out)
 	}
 	out, err := exec.CommandContext(t.Context(), program, "run", "--help").Output()

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 func cluster(t *testing.T) *testserver.Etcd {

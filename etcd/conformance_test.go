@@ -10,7 +10,7 @@ import (
 
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func TestConformance(t *testing.T) {

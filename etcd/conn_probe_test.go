@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 // startProxy runs one of etcd's proxies before a new server, and returns its address. Each

@@ -19,7 +19,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/testrig/nameserver"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
 )
 
 func openURL(t *testing.T, url string) lock.Locker {

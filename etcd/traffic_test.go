@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // traffic counts what a client asks its servers, by method.

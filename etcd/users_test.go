@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 const hard = "p%3A/s @:é#?"

@@ -23,9 +23,9 @@ import (
 	certmagiclocks "github.com/interlock-go/lock/examples/certmagic"
 	gocronlocks "github.com/interlock-go/lock/examples/gocron"
 	"github.com/interlock-go/lock/examples/robfigcron"
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/once"
 	_ "github.com/interlock-go/lock/redis"
 )

@@ -11,9 +11,9 @@ import (
 	coordination "k8s.io/api/coordination/v1"
 
 	"github.com/interlock-go/lock/conformance"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 const (

@@ -24,12 +24,12 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
-	"github.com/interlock-go/lock/internal/testrig/nameserver"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 var must = expect.OK

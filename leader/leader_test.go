@@ -16,7 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 	"github.com/interlock-go/lock/leader"
 	"github.com/interlock-go/lock/locktest"
 	"github.com/interlock-go/lock/memory"

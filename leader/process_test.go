@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/leader"
 	_ "github.com/interlock-go/lock/redis"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/conformance"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/mysql"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 func TestURLs(t *testing.T) {

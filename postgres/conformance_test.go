@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/conformance"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func TestConformance(t *testing.T) { conform(t, false) }

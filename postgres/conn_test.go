@@ -12,7 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // A pooler that shares server connections is detected whatever other clients do, and the

@@ -19,8 +19,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/golden"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // passwords has the server ask all users but postgres for theirs.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func mustLock(t *testing.T, l lock.Locker) {

@@ -15,8 +15,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 type wrapper struct{ goredis.UniversalClient }

@@ -11,8 +11,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 func TestConformance(t *testing.T) { runConformance(t, conformance.Subject{}, "") }

@@ -16,8 +16,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // handler answers a command with a reply, an error reply, or io.EOF to close the connection.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // fillPool leaves eight idle connections in the pool of a store.

@@ -13,8 +13,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/testrig/nameserver"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // dns is the resolver of all tests.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // Who has time for a request, but not to make a connection first, gets a free lock all

@@ -9,7 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/conformance"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // The suite can stop five servers.

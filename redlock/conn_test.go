@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // tokens is a streaming provider that counts its subscriptions.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/golden"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 const recordKey = lockKey + ":record"

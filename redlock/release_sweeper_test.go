@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // Close stops the store after closeTimeout, which may be before it has closed the sweepers.

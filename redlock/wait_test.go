@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // A waiter behind others that have stopped gets a free lock soon, whatever the

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func TestQuarantine_EndsWhileTheLockerIsIdle_Long(t *testing.T) {

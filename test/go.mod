@@ -12,7 +12,7 @@ require (
 	github.com/go-sql-driver/mysql v1.10.2
 	github.com/go-zookeeper/zk v1.0.4
 	github.com/interlock-go/lock v0.0.0
-	github.com/interlock-go/lock/internal/testrig/torture v0.0.0
+	github.com/interlock-go/lock/internal/harness/torture v0.0.0
 	github.com/interlock-go/lock/kubernetes v0.0.0
 	github.com/interlock-go/lock/mysql v0.0.0
 	github.com/jackc/pgx/v5 v5.13.0
@@ -116,7 +116,7 @@ require (
 
 replace (
 	github.com/interlock-go/lock => ../
-	github.com/interlock-go/lock/internal/testrig/torture => ../internal/testrig/torture
+	github.com/interlock-go/lock/internal/harness/torture => ../internal/harness/torture
 	github.com/interlock-go/lock/kubernetes => ../kubernetes
 	github.com/interlock-go/lock/mysql => ../mysql
 )

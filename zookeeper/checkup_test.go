@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 func TestCheckupOfAStockServer(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 func TestServerRequiresSASL(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // The servers of these tests have a tick of 200 ms.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // follow watches a lock, and inspects it only when a change is reported. last returns its first

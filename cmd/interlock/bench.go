@@ -21,7 +21,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/evaluate"
-	"github.com/interlock-go/lock/internal/testrig/torture"
+	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
 const benchLong = `Bench runs the same workload on several stores in turn, and prints the results beside

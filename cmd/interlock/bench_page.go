@@ -13,7 +13,7 @@ import (
 	"github.com/go-analyze/charts"
 
 	"github.com/interlock-go/lock/evaluate"
-	"github.com/interlock-go/lock/internal/testrig/torture"
+	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
 //go:embed bench_page.html

@@ -5,7 +5,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/evaluate"
-	"github.com/interlock-go/lock/internal/testrig/torture"
+	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
 // benchReport is an [evaluate.Report] as --json and --html show it.

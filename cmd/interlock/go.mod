@@ -6,7 +6,7 @@ go 1.26.0
 require (
 	github.com/go-analyze/charts v0.6.4
 	github.com/interlock-go/lock v0.0.0-20261227005450-533a8b1983e9
-	github.com/interlock-go/lock/internal/testrig/torture v0.0.0-20261227005450-533a8b1983e9
+	github.com/interlock-go/lock/internal/harness/torture v0.0.0-20261227005450-533a8b1983e9
 	github.com/interlock-go/lock/mysql v0.0.0-20261227005450-533a8b1983e9
 	github.com/netresearch/go-cron v0.19.0
 	github.com/redis/go-redis/v9 v9.23.0

@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	_ "github.com/interlock-go/lock/all"
-	"github.com/interlock-go/lock/internal/testrig/torture"
+	"github.com/interlock-go/lock/internal/harness/torture"
 	_ "github.com/interlock-go/lock/kubernetes"
 	_ "github.com/interlock-go/lock/mysql"
 )

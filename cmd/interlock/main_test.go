@@ -18,7 +18,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // The tests run the program as users do: built, as a process of its own.
@@ -46,7 +47,7 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(dir)
 		program = filepath.Join(dir, "interlock")
-		build := exec.Command("go", "build", child.RaceFlag(), "-o", program, ".")
+		build := exec.Command("go", "build", expect.RaceFlag(), "-o", program, ".")
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, "build interlock:", err)

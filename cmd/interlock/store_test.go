@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func withEnv(env ...string) func(*exec.Cmd) {

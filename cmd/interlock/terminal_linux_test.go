@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/child"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 const prompt = "next? "

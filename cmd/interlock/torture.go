@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/interlock-go/lock/internal/testrig/torture"
+	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
 const tortureLong = `Torture injects client-side faults into a lock workload, and checks the history.

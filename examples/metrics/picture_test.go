@@ -19,8 +19,8 @@ import (
 	"github.com/go-analyze/charts"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/child"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 const scrapeEach = 5 * time.Second

@@ -13,8 +13,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 var must = expect.OK

@@ -8,7 +8,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func serverAndCluster(t *testing.T) []goredis.UniversalClient {

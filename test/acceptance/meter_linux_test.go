@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // cost is what a workload needed. Memory and connections are peaks.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

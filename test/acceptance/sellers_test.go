@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/fence"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

@@ -5,7 +5,7 @@ package acceptance
 import (
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	_ "github.com/interlock-go/lock/all" // the stores of the root module
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 )
 
 // The login of the application. Administrators have the same password, or none. No process

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	_ "github.com/interlock-go/lock/mysql" // its schemes, and the driver "mysql"
 )
 

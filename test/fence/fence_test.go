@@ -22,8 +22,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/memory"
 )
 

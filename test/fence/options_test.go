@@ -11,7 +11,7 @@ import (
 
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func wrappedTransaction(t *testing.T, d *database) {

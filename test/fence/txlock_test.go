@@ -11,8 +11,8 @@ import (
 	"gorm.io/gorm"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	pglock "github.com/interlock-go/lock/postgres"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	_ "github.com/interlock-go/lock/etcd"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	_ "github.com/interlock-go/lock/zookeeper"
 )
 

@@ -13,7 +13,7 @@ import (
 	redsyncgoredis "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	_ "github.com/interlock-go/lock/redis"
 	_ "github.com/interlock-go/lock/redlock"
 )

@@ -58,7 +58,7 @@ func findEntry(ctx context.Context, l lock.Locker, names []string) error {
 
 // libraryFrame matches a function of this repository, with a submatch if it belongs to the tests.
 // It finds the goroutines of timers, which inherit no label.
-var libraryFrame = regexp.MustCompile(`\tgithub\.com/interlock-go/lock(?:\.|/(test/|internal/testrig/|conformance/)?)`)
+var libraryFrame = regexp.MustCompile(`\tgithub\.com/interlock-go/lock(?:\.|/(test/|internal/testrig/|internal/harness/|conformance/)?)`)
 
 func (c *Cell) checkNoGoroutines() {
 	var left []string

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

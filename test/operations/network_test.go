@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/testrig/nameserver"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
 )
 
 // dns is the resolver of this process, which runs one cell, and of its commands.

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func init() {

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // redlockPause is the page's wait after each server: max_ttl, and the time until a Locker looks.

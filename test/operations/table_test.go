@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/lease"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

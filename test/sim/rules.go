@@ -10,8 +10,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/torture"
 	"github.com/interlock-go/lock/internal/storekit/slot"
-	"github.com/interlock-go/lock/internal/testrig/torture"
 )
 
 // Rule is what must hold in every world.

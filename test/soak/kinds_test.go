@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/torture"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/torture"
 )
 
 // TestKinds_Long exercises each kind of lock on each store, for some seconds or for INTERLOCK_SOAK.

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/harness/torture"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
-	"github.com/interlock-go/lock/internal/testrig/torture"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/conformance"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/sqltable"
 )
 

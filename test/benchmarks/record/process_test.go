@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 // childEnv has the test's program be a process that takes a lock.

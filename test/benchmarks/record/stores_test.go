@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

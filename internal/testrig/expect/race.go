@@ -1,4 +1,4 @@
-package child
+package expect
 
 import (
 	"runtime/debug"

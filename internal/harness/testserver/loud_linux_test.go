@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // TestSkipIsSeen runs a test without its server as a person does: the package
@@ -14,7 +14,7 @@ import (
 // passing package prints.
 func TestSkipIsSeen(t *testing.T) {
 	t.Parallel()
-	run := exec.CommandContext(t.Context(), "go", "test", child.RaceFlag(), "-count=1", "-run", "^TestRedisLife$", ".")
+	run := exec.CommandContext(t.Context(), "go", "test", expect.RaceFlag(), "-count=1", "-run", "^TestRedisLife$", ".")
 	run.Env = append(os.Environ(), "INTERLOCK_SERVERS=env", "INTERLOCK_REDIS_ADDR=", "INTERLOCK_REQUIRE=")
 	out, err := run.CombinedOutput()
 	if err != nil {

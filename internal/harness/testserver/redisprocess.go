@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 func startRedisProcess(ctx context.Context, o RedisOptions) (_ *Redis, err error) {

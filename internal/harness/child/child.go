@@ -1,4 +1,4 @@
-// Package child starts, pauses and kills the child processes of tests: clients, which
+// Package child starts, pauses and kills child processes: clients, which
 // exchange JSON lines with their parent, and servers.
 package child
 

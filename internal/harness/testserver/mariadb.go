@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 // MariaDBOptions say what a MariaDB must be like.

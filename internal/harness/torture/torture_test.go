@@ -21,8 +21,8 @@ import (
 	"github.com/interlock-go/lock"
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/testserver"
 	"github.com/interlock-go/lock/memory"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 // process is the host of a server that runs as a child process.

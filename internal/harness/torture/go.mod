@@ -1,5 +1,5 @@
 // A module of its own keeps porcupine out of the library's go.mod.
-module github.com/interlock-go/lock/internal/testrig/torture
+module github.com/interlock-go/lock/internal/harness/torture
 
 go 1.26.0
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 // engineTimeout bounds one request to the container engine.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/interlock-go/lock/internal/testrig/child"
+	"github.com/interlock-go/lock/internal/harness/child"
 )
 
 // EtcdOptions say what an etcd must be like.

@@ -11,7 +11,7 @@ import (
 // among that.
 func TestNotLinkedIn(t *testing.T) {
 	const (
-		here = "github.com/interlock-go/lock/internal/testrig/testserver"
+		here = "github.com/interlock-go/lock/internal/harness/testserver"
 		sim  = "github.com/interlock-go/lock/test/sim"
 	)
 	var others []string

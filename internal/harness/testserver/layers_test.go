@@ -16,7 +16,7 @@ func under(pkg string, dirs ...string) bool {
 	return false
 }
 
-// mayImport is the rule for code outside test files: base <- engine, storekit <- testrig.
+// mayImport is the rule for code outside test files: base <- engine, storekit <- harness <- testrig.
 // Paths are relative to the module; the root package is "".
 func mayImport(from, to string) bool {
 	switch {
@@ -29,8 +29,10 @@ func mayImport(from, to string) bool {
 	case under(from, "/internal/storekit"):
 		return to == "" || under(to, "/internal/base", "/internal/storekit", "/driver")
 	case under(to, "/internal/testrig"):
-		return under(from, "/internal/testrig", "/conformance", "/storetest", "/test") ||
-			under(from, "/cmd/interlock") && under(to, "/internal/testrig/torture")
+		return under(from, "/internal/testrig", "/test")
+	case under(to, "/internal/harness"):
+		return under(from, "/internal/harness", "/internal/testrig", "/conformance", "/storetest", "/test") ||
+			under(from, "/cmd/interlock") && under(to, "/internal/harness/torture")
 	}
 	return !under(to, "/internal") || under(to, "/internal/base", "/internal/engine", "/internal/storekit")
 }
@@ -53,8 +55,9 @@ func TestImportDirection(t *testing.T) {
 		"/internal/base/a":     "/internal/engine/b",
 		"/internal/engine/a":   "/internal/storekit/b",
 		"/internal/storekit/a": "/internal/engine/b",
-		"/cmd/interlock":       "/internal/testrig/testserver",
-		"/redis":               "/internal/testrig/child",
+		"/cmd/interlock":       "/internal/harness/testserver",
+		"/redis":               "/internal/harness/child",
+		"/conformance":         "/internal/testrig/expect",
 		"":                     "/internal/ungrouped",
 	} {
 		if mayImport(from, to) {
