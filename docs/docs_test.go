@@ -92,30 +92,41 @@ func TestCommandHelp(t *testing.T) {
 	sectionOf(t, "command.md", "help").replace(t, "```text\n"+string(out)+"```\n")
 }
 
-// TestBackendPages wants the same headings, and the same first table, of each page.
+// TestBackendPages wants the same headings, and the same table of guarantees, of
+// each page.
 func TestBackendPages(t *testing.T) {
 	rows := []string{
 		"TTL", "A dead holder blocks others for", "A holder learns of a loss", "Order of waiters", "Several holders", "Fencing", "Jobs",
 		"Names", "Rights needed", "Refused", "What breaks it",
 	}
-	want := []string{"How it works", "How it waits", "What breaks it", "Options"}
+	want := []string{"Connect", "Guarantees", "Set up", "Maintenance", "Troubleshooting"}
 	for _, backend := range []string{"memory", "file", "redis", "redlock", "etcd", "zookeeper", "postgres", "mysql", "sqltable", "kubernetes"} {
-		var have []string
-		for _, m := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllStringSubmatch(read(t, "backends/"+backend+".md"), -1) {
-			have = append(have, m[1])
-		}
-		if !slices.Equal(have, want) {
-			t.Errorf("backends/%s.md has the headings %q, want %q", backend, have, want)
-		}
-		top, _, _ := strings.Cut(read(t, "backends/"+backend+".md"), "\n## ")
-		_, table, _ := strings.Cut(top, "| | |\n|---|---|\n")
-		have = nil
-		for _, m := range regexp.MustCompile(`(?m)^\| ([^|]+) \|`).FindAllStringSubmatch(table, -1) {
-			have = append(have, m[1])
-		}
-		if !slices.Equal(have, rows) {
-			t.Errorf("backends/%s.md begins with a table of %q, want %q", backend, have, rows)
-		}
+		t.Run(backend, func(t *testing.T) {
+			var have []string
+			text := map[string]string{} // by heading
+			for _, part := range strings.Split(withoutCode(read(t, "backends/"+backend+".md")), "\n## ")[1:] {
+				heading, _, _ := strings.Cut(part, "\n")
+				have = append(have, heading)
+				text[heading] = part
+			}
+			if !slices.Equal(have, want) {
+				t.Fatalf("the page has the headings %q, want %q", have, want)
+			}
+			for heading, sub := range map[string]string{"Connect": "Options", "Guarantees": "What breaks it"} {
+				if !strings.Contains(text[heading], "\n### "+sub+"\n") {
+					t.Errorf("%q has no subheading %q", heading, sub)
+				}
+			}
+			_, table, _ := strings.Cut(text["Guarantees"], "|---|---|\n")
+			table, _, _ = strings.Cut(table, "\n\n")
+			have = nil
+			for _, m := range regexp.MustCompile(`(?m)^\| ([^|]+) \|`).FindAllStringSubmatch(table, -1) {
+				have = append(have, m[1])
+			}
+			if !slices.Equal(have, rows) {
+				t.Errorf("the table of guarantees has the rows %q, want %q", have, rows)
+			}
+		})
 	}
 }
 
