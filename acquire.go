@@ -195,7 +195,7 @@ func (l *locker) newBid(ctx context.Context, name string, s *settings, queue boo
 func (l *locker) contend(ctx context.Context, name string, s *settings, turn *waitqueue.Queue, last error) (*Handle, error) {
 	outage := backoff.Exponential{Min: 50 * time.Millisecond, Max: time.Second}
 	var b *bid
-	defer func() { l.forsake(b) }() // also if a user's store or ctx panics
+	defer func() { l.abandon(b) }() // also if a user's store or ctx panics
 	for !l.isOver(ctx) {
 		if b == nil {
 			if b = l.newBid(ctx, name, s, turn != nil); b == nil {
@@ -204,7 +204,7 @@ func (l *locker) contend(ctx context.Context, name string, s *settings, turn *wa
 		}
 		err := l.batcher.Do(ctx, l.open, &b.Request)
 		if err != nil {
-			b = nil // the batcher has the claim, and gives it to forsaken
+			b = nil // the batcher has the claim, and gives it to abandonOrphan
 		} else if turn != nil && isHeld(&b.Claim) {
 			last = heldBy(&b.Claim)
 			turn.SetLastErr(last)
@@ -244,7 +244,7 @@ func (l *locker) contend(ctx context.Context, name string, s *settings, turn *wa
 			l.tell(slog.LevelWarn, "store unavailable, retrying", "name", name, "err", err)
 		}
 		if b != nil && b.Claim.State != driver.Unknown { // once granted or gone, an ID is never used again
-			l.forsake(b)
+			l.abandon(b)
 			b = nil
 		}
 		l.sleep(ctx, outage.Next())

@@ -63,17 +63,17 @@ func (h *Handle) detach(ctx context.Context, d time.Duration) error {
 	}
 	ctx, cancel := outlastDetach(ctx)
 	defer cancel()
-	f, a, err := h.beginDetach()
+	r, a, err := h.beginDetach()
 	if err != nil {
 		return err
 	}
-	if err = h.sendDetach(ctx, d, f.trust); err == nil {
-		f.leave(a)
+	if err = h.sendDetach(ctx, d, r.trust); err == nil {
+		r.keepForTicket(a)
 	} else {
 		if errors.Is(err, ErrLost) {
 			h.takenBefore(err)
 		}
-		f.send(background, a)
+		r.send(canceledCtx, a)
 	}
 	if !errors.Is(err, ErrUnavailable) {
 		_ = h.Release(ctx) // waits for the resume lock, so that the ticket can be used at once
@@ -99,20 +99,20 @@ func outlastDetach(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // beginDetach ends the Handle, and returns an attempt of its cleanup that counts as under way.
 // So a concurrent Release or Close waits for the outcome, and frees nothing.
-func (h *Handle) beginDetach() (*freeing, *attempt, error) {
+func (h *Handle) beginDetach() (*releaser, *attempt, error) {
 	h.Err() // a lock that ran out is lost
 	h.mu.Lock()
 	if ended := h.ended; ended != nil {
 		h.mu.Unlock()
 		return nil, nil, ended
 	}
-	f := newFreeing(h, false)
-	a := f.another()
-	h.freeing = f
+	r := newReleaser(h, stateReleasing)
+	a := r.newAttempt()
+	h.releaser = r
 	h.end(errDetached)
 	h.mu.Unlock()
 	h.observe(EventHold, h.began, nil)
-	return f, a, nil
+	return r, a, nil
 }
 
 // sendDetach asks the store until it answers, or the given end of trust.

@@ -30,19 +30,19 @@ type Handle struct {
 
 	resumeLock atomic.Pointer[Handle] // of a detachable lock: see resume.go
 
-	mu      sync.Mutex
-	running int32 // how many functions of Do run under it
-	ttl     time.Duration
-	ended   error          // why it is not held any more; nil while it is
-	began   driver.Instant // when Acquire got the lock; zero before
-	trust   driver.Instant // the end of trust; never, if no clock ends the lock
-	limit   driver.Instant // the end of MaxHold, or never
-	asked   driver.Instant // when the last renewal was sent
-	renewAt driver.Instant // when the next renewal is due
-	failing bool           // the last renewal had no answer
-	freeing *freeing       // not nil once cleanup.go has the claim
-	hctx    context.Context
-	cancel  context.CancelCauseFunc
+	mu       sync.Mutex
+	running  int32 // how many functions of Do run under it
+	ttl      time.Duration
+	ended    error          // why it is not held any more; nil while it is
+	began    driver.Instant // when Acquire got the lock; zero before
+	trust    driver.Instant // the end of trust; never, if no clock ends the lock
+	limit    driver.Instant // the end of MaxHold, or never
+	asked    driver.Instant // when the last renewal was sent
+	renewAt  driver.Instant // when the next renewal is due
+	failing  bool           // the last renewal had no answer
+	releaser *releaser      // not nil once cleanup.go has the claim
+	hctx     context.Context
+	cancel   context.CancelCauseFunc
 }
 
 // claim returns a new claim to send to the store for h.
@@ -121,7 +121,7 @@ func (h *Handle) plan(now driver.Instant) bool {
 // isOurs reports whether the lock must be renewed: it is held, or Close waits for a
 // function of Do that runs under it. h.mu is held.
 func (h *Handle) isOurs() bool {
-	return h.freeing == nil && (h.ended == nil || h.ended == ErrClosed) //nolint:errorlint // it is never wrapped
+	return h.releaser == nil && (h.ended == nil || h.ended == ErrClosed) //nolint:errorlint // it is never wrapped
 }
 
 // String returns the lock's name and state, for people.
@@ -266,12 +266,12 @@ func (h *Handle) lose(cause LossCause, why error) error {
 	}
 	switch {
 	case (cause == CauseTaken || cause == CauseSessionEnded) && !errors.Is(why, driver.ErrRevoked):
-		h.free(false).start(background)
+		h.ensureReleaser(stateReleasing).start(canceledCtx)
 	case h.bounded() && (cause == CauseExpired || h.l.clocked):
-		if f := h.free(true); h.keepUntil().Sub(f.expiry) > 0 {
-			f.start(background) // the store keeps others out until the end of MinHold
+		if r := h.ensureReleaser(stateExpired); h.keepUntil().Sub(r.expiry) > 0 {
+			r.start(canceledCtx) // the store keeps others out until the end of MinHold
 		} else {
-			h.l.scheduler.Set(&h.entry, f.expiry, now) // not now: work may still run under it
+			h.l.scheduler.Set(&h.entry, r.expiry, now) // not now: work may still run under it
 		}
 	}
 	return lost
@@ -307,15 +307,14 @@ func (h *Handle) takenBefore(lost error) {
 	}
 }
 
-// free hands the claim to the cleanup. late means that our clocks ended the lock, so work
-// may still run under it.
-func (h *Handle) free(late bool) *freeing {
+// ensureReleaser hands the claim to a releaser in the given state, unless it has one.
+func (h *Handle) ensureReleaser(initial releaseState) *releaser {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.freeing == nil {
-		h.freeing = newFreeing(h, late)
+	if h.releaser == nil {
+		h.releaser = newReleaser(h, initial)
 	}
-	return h.freeing
+	return h.releaser
 }
 
 // observe queues an event for the Observer.
@@ -352,10 +351,10 @@ func (h *Handle) Release(ctx context.Context) error {
 		ctx = context.Background()
 	}
 	h.Err() // a lock that ran out is lost, not released
-	a, ours := h.letGo(ctx)
+	a, ours := h.beginRelease(ctx)
 	err := h.awaitRelease(ctx, a)
 	if err != nil && !ours && ctx.Err() == nil { // it was sent before this call, so its failure is no answer
-		if next, _ := h.letGo(ctx); next != a {
+		if next, _ := h.beginRelease(ctx); next != a {
 			err = h.awaitRelease(ctx, next)
 		}
 	}
@@ -389,22 +388,18 @@ func (h *Handle) stop(why error) {
 	}
 }
 
-// letGo ends the lock and has it freed. It may be called again. See start for ctx and the
+// beginRelease ends the lock and has it freed. It may be called again. See start for ctx and the
 // results.
-func (h *Handle) letGo(ctx context.Context) (a *attempt, began bool) {
+func (h *Handle) beginRelease(ctx context.Context) (a *attempt, began bool) {
 	h.stop(ErrReleased)
-	f := h.free(false)
-	f.mu.Lock()
-	if !f.trust.Reached(driver.Now()) { // else the store has probably freed it
-		f.late = false // the work is over
-	}
-	f.mu.Unlock()
-	return f.start(ctx)
+	r := h.ensureReleaser(stateReleasing)
+	r.workEnded()
+	return r.start(ctx)
 }
 
 // giveUp has a lock freed that the user did not get.
 func (h *Handle) giveUp() *attempt {
 	h.unused.Store(true)
-	a, _ := h.letGo(background)
+	a, _ := h.beginRelease(canceledCtx)
 	return a
 }

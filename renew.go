@@ -23,10 +23,10 @@ func (l *locker) due(hs []*Handle, now driver.Instant) {
 	var renewals []*batcher.Request
 	for _, h := range hs {
 		h.mu.Lock()
-		f := h.freeing
+		r := h.releaser
 		h.mu.Unlock()
-		if f != nil {
-			f.startIfDue(now)
+		if r != nil {
+			r.retryIfDue(now)
 			continue
 		}
 		_ = h.errAt(now)

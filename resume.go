@@ -73,7 +73,7 @@ func (l *locker) resume(ctx context.Context, t *ticket, text string, s settings)
 		err = errRanOut // only the resume lock was lost, so the ticket must not look stale
 	}
 	// This frees the resume lock, and the lock itself only if it was revoked.
-	a, _ := h.free(false).start(background)
+	a, _ := h.ensureReleaser(stateReleasing).start(canceledCtx)
 	if !errors.Is(err, ErrUnavailable) {
 		if unconfirmed := h.awaitRelease(ctx, a); unconfirmed != nil && !errors.Is(unconfirmed, ErrLost) {
 			return nil, unconfirmed

@@ -15,50 +15,50 @@ import (
 // other process has the claim or can get it, and the Free may arrive at any time.
 
 // sendResumed makes the attempt a for a resumed claim, unless that needs only a Free.
-func (f *freeing) sendResumed(a *attempt) (made bool) {
-	h := f.h
+func (r *releaser) sendResumed(a *attempt) (made bool) {
+	h := r.h
 	h.mu.Lock()
 	ended := h.ended
 	h.mu.Unlock()
 	switch {
-	case f.revoked.Load() || errors.Is(ended, driver.ErrRevoked):
+	case r.revoked.Load() || errors.Is(ended, driver.ErrRevoked):
 		return false
-	case ended != ErrReleased || h.unused.Load() || !f.hasResumeLock(): //nolint:errorlint // only Release ends a Handle with it bare
-		f.leave(a)
+	case ended != ErrReleased || h.unused.Load() || !r.hasResumeLock(): //nolint:errorlint // only Release ends a Handle with it bare
+		r.keepForTicket(a)
 	default:
-		go f.revokeAndFree(a)
+		go r.revokeAndFree(a)
 	}
 	return true
 }
 
 // hasResumeLock reports whether the resume lock still holds. If not, Release returns its loss.
-func (f *freeing) hasResumeLock() bool {
-	lost := f.h.resumeLockLoss(driver.Now())
+func (r *releaser) hasResumeLock() bool {
+	lost := r.h.resumeLockLoss(driver.Now())
 	if lost != nil {
-		f.h.takenBefore(lost)
+		r.h.takenBefore(lost)
 	}
 	return lost == nil
 }
 
-func (f *freeing) revokeAndFree(a *attempt) {
-	h, sent := f.h, driver.Now()
-	err := h.l.asideUntil(h.l.life, h.l.life, func(ctx context.Context) error { return h.revoke(ctx, a == &f.first) })
+func (r *releaser) revokeAndFree(a *attempt) {
+	h, sent := r.h, driver.Now()
+	err := h.l.asideUntil(h.l.life, h.l.life, func(ctx context.Context) error { return h.revoke(ctx, a == &r.first) })
 	switch {
 	case errors.Is(err, driver.ErrRevoked): // by Break
 		h.takenBefore(lostError(h.name, CauseTaken, err))
 	case errors.Is(err, driver.ErrTaken):
-		f.landed(&driver.Claim{Sent: sent, Answer: driver.Answer{State: driver.Gone, Err: err}})
+		r.handleResult(&driver.Claim{Sent: sent, Answer: driver.Answer{State: driver.Gone, Err: err}})
 		return
 	case err != nil:
-		f.landed(&driver.Claim{Sent: sent, Answer: driver.Answer{Err: err}})
+		r.handleResult(&driver.Claim{Sent: sent, Answer: driver.Answer{Err: err}})
 		return
 	}
-	if !f.hasResumeLock() {
-		f.leave(a)
+	if !r.hasResumeLock() {
+		r.keepForTicket(a)
 		return
 	}
-	f.revoked.Store(true)
-	f.send(background, a)
+	r.revoked.Store(true)
+	r.send(canceledCtx, a)
 }
 
 // revoke revokes the claim of h. It returns driver.ErrTaken if that is gone, and in the first
