@@ -18,11 +18,11 @@ type FencedLocker struct {
 	atLeast Fencing
 }
 
-// Fenced returns a FencedLocker on l. It returns ErrNoToken if l promises a lower level
-// of fencing than atLeast.
+// Fenced returns a FencedLocker on l. It returns ErrNoToken if l promises a lower level of
+// fencing than atLeast.
 //
-// Tokens protect nothing unless the storage compares them, before it reads what a write
-// depends on.
+// Tokens protect nothing by themselves. Your storage must check the token before you read
+// the data that a write depends on. Package fence does that.
 func Fenced(l Locker, atLeast Fencing) (*FencedLocker, error) {
 	switch {
 	case isNil(l):
@@ -39,12 +39,12 @@ func Fenced(l Locker, atLeast Fencing) (*FencedLocker, error) {
 // tooWeak says that a backend's fencing is lower than asked for, and which backends have
 // enough.
 func tooWeak(g Guarantees, atLeast Fencing) error {
-	with := "etcd, zookeeper"
+	with := "etcd, zookeeper, kubernetes"
 	if atLeast <= FencingDurable {
-		with += ", postgres, file"
+		with += ", postgres, postgres+table, mysql+table, sqltable, file"
 	}
 	if atLeast <= FencingVolatile {
-		with += ", redis and redlock with fencing=counter or Options.Counter"
+		with += ", memory, and on redis and redlock with fencing=counter or Options.Counter"
 	}
 	return fmt.Errorf("%w: %s has fencing level %v, but %v is required (available on %s)", ErrNoToken, g.Backend, g.Fencing, atLeast, with)
 }
