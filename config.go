@@ -87,12 +87,13 @@ type sharedLocker struct {
 	locker Locker
 }
 
-// Open opens the Lockers of all entries; entries with equal URLs share one. It returns
-// ErrInvalid for a mistake in an entry, ErrNoToken if a backend's fencing is too weak for
-// the purpose, and ErrUnsupported if it lacks a required kind of lock.
-// The error names every entry that has a fault, and nothing is left open.
+// Open opens the Lockers of all entries. Entries with equal URLs share one Locker. opts
+// apply to every Locker, and override the parameters of the URLs. Package config shows how
+// to read a Config from a file.
 //
-// opts apply to every Locker, and override the parameters of the URLs.
+// Open returns ErrInvalid for a mistake in an entry, ErrNoToken if a store's fencing level
+// is too low for its entry, and ErrUnsupported if a store lacks a required kind of lock.
+// The error names every entry that has a fault, and nothing is left open.
 func (c Config) Open(ctx context.Context, opts ...SetupOption) (*Set, error) {
 	if err := c.check(); err != nil {
 		return nil, fmt.Errorf("config: %w", err)

@@ -136,8 +136,8 @@ func (h *Handle) String() string {
 	return fmt.Sprintf("lock %q on %s: %s", h.name, h.l.traits.Backend, state)
 }
 
-// Format prints String for every verb: other goroutines use the fields, and the ID is the
-// proof of ownership.
+// Format prints the result of String for every verb. So printing a Handle is safe while
+// other goroutines use it, and does not reveal the ID that proves ownership.
 func (h *Handle) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(h.String())) }
 
 // Name returns the lock's name.

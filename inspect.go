@@ -12,15 +12,27 @@ import (
 	"github.com/interlock-go/lock/internal/base/ulid"
 )
 
-// Entry describes a holder of a lock, or a waiter, as the store sees it. See Inspect.
+// Entry describes a holder of a lock, or a waiter, as [Inspect] and [List] find it at the
+// store. A field that the store does not know has its zero value. It has these fields:
+//
+//	Name       string        // the lock's name
+//	ID         string        // identifies this acquisition among all that the name ever had
+//	Owner      string        // the label from the option Owner, by default host:pid
+//	Client     string        // the client's address, as the store sees it
+//	Waits      bool          // it is a waiter, not a holder
+//	Token      int64         // the fencing token
+//	Since      time.Time     // when it first asked for the lock, by its own host's clock
+//	Left       time.Duration // how long the lock lasts without renewal; 0 if it does not expire
+//	Lost       bool          // the lock was broken, and its holder learns that at the next renewal
+//	Detachable bool          // the lock can outlive the process in Owner: see Handle.Detach
 type Entry = driver.Entry
 
-// Inspect returns the holders of a lock, and after them its waiters in their order. It
-// returns none if the lock is free. It disturbs nobody. Its answer may be out of date at
-// once: to find out whether you can have a lock, take it.
+// Inspect returns the holders of a lock, followed by its waiters in order. The result is
+// empty if the lock is free. Inspect only reads, and its result may be out of date at once:
+// to find out whether you can have a lock, take it.
 //
-// It returns ErrUnsupported if the store cannot tell. l may be a wrapper with a method
-// Unwrap() Locker.
+// It returns ErrUnsupported if the store cannot list holders. l may be a wrapper with a
+// method Unwrap() Locker.
 func Inspect(ctx context.Context, l Locker, name string) ([]Entry, error) {
 	o, s, err := inspector(ctx, l)
 	if err != nil {
@@ -71,17 +83,20 @@ func List(ctx context.Context, l Locker, prefix string) iter.Seq2[Entry, error] 
 	}
 }
 
-// Break takes a lock away from the holder e, which Inspect or List returned. It never
-// takes it from a later holder: if e no longer has the lock, Break returns ErrReleased.
+// Break takes a lock away from the holder e, which [Inspect] or [List] returned. It never
+// affects a later holder: if e no longer has the lock, Break returns ErrReleased.
 //
-// The holder learns of it first: its next renewal, within a third of its TTL, ends its
-// Context with a [*LostError] that has CauseTaken. Others get the lock when the holder
-// releases it, or after Entry.Left at the latest. So there is no need to break the lock
-// of a dead holder: it ends by itself just as soon. A released lock that only MinHold
-// keeps is freed. Some stores end the holder's session instead: see their pages.
+// The holder finds out before anyone else gets the lock. Its next renewal, within a third
+// of its TTL, ends its Context with a *LostError that has CauseTaken. Others get the lock
+// when the holder releases it, or after Entry.Left at the latest. So breaking the lock of a
+// dead holder does not free it any sooner. Some stores end the holder's session instead:
+// see their pages in the manual.
 //
-// A detached lock is freed at once, and its ticket becomes stale. But if a process has resumed
-// it, that is the holder. If that process is dead, call Break again after its TTL.
+// Break also frees a lock that was released, and remains only because of [MinHold].
+//
+// A detached lock is freed at once, and its ticket stops working. If a process has resumed
+// the lock, Break treats that process as the holder. If that process is dead, call Break
+// again after its TTL.
 func Break(ctx context.Context, l Locker, e Entry) error {
 	o, s, err := inspector(ctx, l)
 	if err != nil {

@@ -1,87 +1,89 @@
-// Package lock provides distributed locks, read-write locks and semaphores. It keeps them in
-// a store that you already run: Redis, Postgres, MySQL, SQLite, etcd, ZooKeeper,
+// Package lock provides distributed locks, read-write locks and semaphores. It keeps them
+// in a store that you already run: Redis, Postgres, MySQL, SQLite, etcd, ZooKeeper,
 // Kubernetes, files or memory.
 //
-// A lock alone does not stop a late writer. The scheduler, the garbage collector or a
-// virtual machine can pause a holder between its last check of the lock and its write,
-// and another may have the lock when it resumes. Where that would corrupt data, have
-// the storage compare fencing tokens: see [Fenced].
+// A lock alone does not stop a late write. A process can be paused between its last check
+// of the lock and its write, and resume when another process has the lock. A store that
+// loses its data can also grant a lock twice. Where a second holder would corrupt data, use
+// fencing tokens, as shown below.
 //
-// A store that loses its data loses its locks. [Guarantees] lists the faults that a
-// store survives, and the documentation of its package says what breaks it.
+// # Take a lock
 //
-// # What a user writes
+// Import the package of your store, which registers its URL scheme:
 //
-// [Open] returns a [Locker] for the store that a URL names. Import the package of the
-// URL's scheme, or lock/all for all schemes.
+//	import _ "github.com/interlock-go/lock/redis"
 //
-//	locker, err := lock.Open(ctx, os.Getenv("LOCK_URL")) // file://, memory://, redis://host:6379
+// [Open] then returns a [Locker]. Open one when the program starts, and share it:
+//
+//	locker, err := lock.Open(ctx, "redis://localhost:6379")
 //	if err != nil {
 //		return err
 //	}
 //	defer locker.Close()
 //
-// [Do] waits for a lock, runs a function under it and releases it. The function's
-// ctx ends with the caller's ctx, or with the lock:
+// [Do] waits for a lock, runs a function and releases the lock. The function's ctx ends
+// when the caller's does, or when the lock is lost:
 //
 //	err = lock.Do(ctx, locker, "report:2026-11", func(ctx context.Context, h *lock.Handle) error {
 //		return buildReport(ctx)
 //	})
 //
-// [Locker].Acquire and [Handle.Release] are the long form.
+// [TryDo] does not wait. To hold a lock beyond one function, call [Locker].Acquire and
+// [Handle.Release]. The option [Shared] takes a read lock, [Slots] makes a semaphore, [All]
+// takes several locks, and [Handle.Detach] lets a lock outlive its process.
 //
-// Readers may share a lock, n holders may have it together, and several locks can be
-// taken at once: see [Shared], [Slots] and [All].
+// # Fence a write
 //
-// A lock can outlive its process, as for the steps of a pipeline: see [Handle.Detach].
+// A fencing token is a number that grows with each holder of a lock. Your database refuses
+// a write whose token is lower than one that it has seen. [Fenced] gives each lock a token,
+// and returns an error if the store's tokens are less reliable than you require:
 //
-// Where a second holder would corrupt data, use [Fenced]. It refuses a store that
-// cannot give fencing tokens, and each of its locks has one for the storage to check:
-//
-//	stock, err := lock.Fenced(locker, lock.FencingDurable)
+//	stock, err := lock.Fenced(locker, lock.FencingVolatile) // on Redis, add ?fencing=counter to the URL
 //	if err != nil {
 //		return err
 //	}
 //	err = stock.Do(ctx, "sku:42", func(ctx context.Context, h *lock.FencedHandle) error {
-//		return repo.Reserve(ctx, "sku:42", 3, h.Token()) // refuses a token below one that it has seen
+//		return fence.Postgres.Write(ctx, db, "sku:42", h.Token(), func(tx *sql.Tx) error {
+//			return reserve(ctx, tx) // reads and writes in tx
+//		})
 //	})
 //
-// # The rules in brief
+// # What every store promises
 //
-// docs/design.md has them in full. They hold on every store, until one of the faults
-// happens that the documentation of its package names.
-//
-//   - A holder trusts its lock for one TTL, less a margin, from the moment at which
-//     it sent the last request that the store confirmed. Context then ends, even if
-//     the store is silent, and before another can have the lock.
-//   - A held lock is renewed every third of its TTL, until Release.
-//   - A failed Acquire and a Release leave nothing at the store. If the store does
-//     not confirm that, the Locker goes on trying in the background.
+//   - A lock has a time to live (TTL), by default 30 s, which limits how long a dead holder
+//     blocks others. It is renewed every third of its TTL until you release it.
+//   - If the store stops confirming renewals, the lock's Context ends before another
+//     process can get the lock.
+//   - A failed Acquire and a Release leave nothing at the store. If the store does not
+//     confirm that, the Locker keeps trying in the background.
 //   - Every call returns within 100 ms of the end of its ctx.
-//   - Every acquisition is a holder of its own: two goroutines exclude each
-//     other as two hosts do, and no lock is reentrant.
-//   - A name is any string of 1 to 512 bytes. A TTL is whole milliseconds; one
-//     that the store cannot honour is refused, never rounded.
+//   - Locks are not reentrant. Two goroutines exclude each other as two hosts do.
+//   - A name is any string of 1 to 512 bytes. A TTL that the store cannot honour is
+//     refused, never rounded.
 //   - No error and no log shows a password.
 //
-// # Packages
+// Some faults of a store, such as a failover, break these promises. [Guarantees] lists the
+// faults that a store survives, and its page in the [manual] describes the others.
 //
-//   - redis, redlock, etcd, zookeeper, postgres, file, memory: the stores. Each has
-//     a function New, and registers its URLs. Package all imports all of them; mysql
-//     and kubernetes are modules of their own.
-//   - sqltable: locks in a table of your sql.DB, behind any pooler.
-//   - fence: storage that refuses a stale token.
-//   - config: opens the Lockers of a service's configuration, each with its purpose.
-//   - once: runs a scheduled job once per period.
-//   - leader: keeps a job running on one of several processes.
-//   - migrate: moves a live service from one store to another.
-//   - cmd/interlock: the command; interlock run holds a lock while another
-//     command runs, interlock status says who has one.
-//   - locktest: for tests of code that takes locks. lockotel, a module of its own:
-//     traces and metrics.
-//   - storetest, a module of its own: runs a test on real stores. evaluate compares them.
-//   - driver: how to write another store. conformance has the checks that every
-//     store must pass; one line in a test runs them.
+// # Other packages
+//
+//   - redis, redlock, etcd, zookeeper, postgres, mysql, kubernetes, file and memory are the
+//     stores. Package all imports them, except mysql and kubernetes, which are separate
+//     modules.
+//   - sqltable keeps locks in a table of your sql.DB, and works behind any pooler.
+//   - fence makes your database refuse a stale token.
+//   - once runs a scheduled job once per period, and leader elects a leader.
+//   - config opens the Lockers that a configuration file describes.
+//   - migrate moves a running service from one store to another.
+//   - lockotel, a separate module, reports traces and metrics to OpenTelemetry.
+//   - locktest simulates lost locks and outages in your tests. storetest, a separate
+//     module, runs your tests on real stores, and evaluate compares their speed.
+//   - driver and conformance are for writing and testing another store.
+//
+// The [recipes] show more uses.
+//
+// [manual]: https://github.com/interlock-go/lock#stores
+// [recipes]: https://github.com/interlock-go/lock/blob/main/docs/start.md
 package lock
 
 import (
@@ -101,12 +103,11 @@ import (
 	"github.com/interlock-go/lock/internal/engine/waitqueue"
 )
 
-// Locker takes locks on one store. Its methods may be called from many
-// goroutines at once.
+// Locker takes locks on one store. Its methods may be called from many goroutines at once.
 //
-// Do not implement a Locker of your own. In a test, use package memory, or call New
-// with a fake [driver.Store]. A wrapper returns the handles of the Locker that it
-// wraps, and has a method Unwrap() Locker.
+// Do not implement a Locker of your own: in a test, use package locktest. You may wrap one.
+// A wrapper must return the Handles of the Locker that it wraps, and have a method Unwrap()
+// Locker.
 type Locker interface {
 	// Acquire waits until it holds the lock, ctx ends or the Locker is closed. It
 	// keeps trying while the store is unavailable, but returns at once an error that
@@ -124,26 +125,30 @@ type Locker interface {
 	// Guarantees returns what this Locker promises.
 	Guarantees() Guarantees
 
-	// Close ends every Context with cause ErrClosed, then releases all locks. A lock
-	// under a function of Do is released when that has returned. After 5 s Close
-	// returns and leaves the rest to their TTL, but it may wait longer for MinHold.
-	// It closes the client only if Open made it. Afterwards Acquire, TryAcquire and
-	// Close return ErrClosed.
+	// Close ends the Context of every held lock with the cause ErrClosed, and then releases
+	// the locks. A lock that Do holds is released only when its function has returned.
+	// After 5 s, Close returns and leaves the remaining locks to expire, though MinHold can
+	// make it wait longer.
+	//
+	// Close closes the store's client only if Open created it. Afterwards Acquire,
+	// TryAcquire and Close return ErrClosed.
 	Close() error
 }
 
-// Do runs fn while it holds the lock, and releases it when fn has returned,
-// panicked or called [runtime.Goexit]. It waits for the lock as Acquire does.
+// Do runs fn while it holds the lock, and releases it when fn has returned, panicked or
+// called [runtime.Goexit]. It waits for the lock as Acquire does.
 //
-// fn's ctx has the values of ctx, and ends with ctx or with the lock; [context.Cause]
-// tells which. Do returns fn's error. If the lock was lost, and fn returned nil or that
-// its ctx was canceled, the error is ErrLost. A release that the store did not confirm
-// is no error of Do: the Locker goes on trying in the background, and tells Observers.
+// fn's ctx has the values of ctx, and ends with ctx or with the lock; [context.Cause] tells
+// which. Do returns fn's error. If the lock was lost, and fn returned nil or
+// [context.Canceled], Do returns ErrLost.
+//
+// Do returns no error for a release that the store did not confirm. The Locker keeps trying
+// in the background, and reports each attempt to its Observers.
 func Do(ctx context.Context, l Locker, name string, fn func(ctx context.Context, h *Handle) error, opts ...Option) error {
 	return do(ctx, l, Locker.Acquire, name, fn, opts)
 }
 
-// TryDo is Do with one attempt: ErrHeld at once if another holds the lock.
+// TryDo is like [Do], but does not wait: it returns ErrHeld at once if the lock is held.
 func TryDo(ctx context.Context, l Locker, name string, fn func(ctx context.Context, h *Handle) error, opts ...Option) error {
 	return do(ctx, l, Locker.TryAcquire, name, fn, opts)
 }
@@ -222,10 +227,11 @@ type locker struct {
 	end  context.CancelFunc
 }
 
-// New returns a Locker on s, and sends nothing. Closing the Locker closes s.
+// New returns a Locker on the store s, without contacting it. Closing the Locker closes s.
+// Most programs call [Open], or the New function of their store's package, instead.
 //
-// It returns ErrInvalid for a nil store and for options out of the bounds of its
-// Guarantees, and ErrUnsupported or ErrNoToken for options that it cannot honour.
+// New returns ErrInvalid for a nil store or an option that is out of the store's bounds,
+// and ErrUnsupported or ErrNoToken for an option that the store cannot honour.
 func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 	if isNil(s) {
 		return nil, fmt.Errorf("new locker: %w: nil Store", ErrInvalid)
@@ -283,8 +289,27 @@ func isNil(v any) bool {
 	return false
 }
 
-// Guarantees is what a Locker promises: how reliable its tokens are, which TTLs it
-// accepts, and which faults of the store do no harm.
+// Guarantees is what a Locker promises. It is comparable, and does not change while the
+// Locker is open. It has these fields:
+//
+//	Backend       string        // the store's name, such as "redis"
+//	Fencing       Fencing       // how reliable its fencing tokens are
+//	Ends          Ends          // what ends the lock of a holder that died
+//	MinTTL        time.Duration // the shortest TTL that it accepts
+//	MaxTTL        time.Duration // the longest TTL that it accepts
+//	Survives      Faults        // the store's faults that neither lose a lock nor grant it twice
+//	FIFO          bool          // waiters of different processes are served in order
+//	Shared        bool          // it has read-write locks
+//	Slots         bool          // it has semaphores
+//	NumberedSlots bool          // its semaphores have the limits below
+//	Extend        bool          // Handle.Extend can change the TTL
+//	Records       bool          // package once works
+//	Detach        bool          // Handle.Detach works
+//	Watch         bool          // leader.Watch is notified of changes, and need not poll
+//
+// With NumberedSlots, a semaphore consists of n numbered locks, at most 1,000. If callers
+// disagree on n, the largest counts instead of the smallest, and readers use no slot. If
+// Shared is false too, an exclusive lock on the same name occupies only slot 0.
 type Guarantees = driver.Guarantees
 
 // Fencing says how reliable the tokens of a Locker are. A greater level promises more,

@@ -20,9 +20,9 @@ const maxMinHold = 24 * time.Hour
 // MaxOwnerLen is the greatest length of an owner's label, in bytes.
 const MaxOwnerLen = 256
 
-// Option is a setting of one acquisition. As a [SetupOption] it is the default
-// for all acquisitions of a Locker. Of two options for the same thing, the later one counts;
-// [Shared] and [Slots] are such a pair.
+// Option is a setting of one acquisition. Passed to [Open] or [New], it becomes the default
+// for all acquisitions of that Locker. If an option is given twice, the later one counts.
+// [Shared] and [Slots] replace each other in the same way.
 type Option interface {
 	SetupOption
 	apply(*settings) error
@@ -183,29 +183,32 @@ func NoRenew() Option {
 	return option(func(s *settings) error { s.noRenew = true; return nil })
 }
 
-// MaxHold limits how long the lock is held: after d the handle's Context ends and renewal
-// stops. Work may still run then, so the entry at the store is not freed: it ends by
-// itself within a TTL. If no clock ends a lock (see Guarantees.Ends), it stays until
-// Release.
+// MaxHold limits how long the lock is held. After d, the Handle's Context ends and renewal
+// stops. The lock is not freed at that moment, since the work may still be running: it
+// expires within one TTL. On a store whose locks do not expire (see Guarantees.Ends), it
+// stays until Release.
 func MaxHold(d time.Duration) Option {
 	return lasting("MaxHold", d, func(s *settings) { s.maxHold = d })
 }
 
-// MinHold keeps others out for at least d after the lock was taken, even if it is
-// released sooner. So a short job does not run again on a host whose clock is behind. Nor
-// does a failed one: until d has passed, a retry gets ErrHeld. If the end of the process
-// would free the lock sooner, as on Postgres and files, Close waits until d has passed.
-// If the process is killed, the lock ends as any dead holder's does, perhaps before d.
+// MinHold keeps others out for at least d after the lock was taken, even if it is released
+// sooner. Use it so that a short job does not run again on a host whose clock is behind. It
+// also delays the retry of a failed job, which gets ErrHeld until d has passed.
 //
-// d may be up to 24 hours, or the store's longest TTL if that is more. Beyond that TTL the
-// Locker keeps renewing the entry, and Close waits until one TTL covers the rest.
+// On stores that free a lock when its process ends, such as Postgres and files, Close waits
+// until d has passed. If the process is killed, the lock ends as any dead holder's does,
+// possibly before d.
+//
+// d may be up to 24 hours, or the store's longest TTL if that is more. If d exceeds that
+// TTL, the Locker keeps renewing the lock, and Close waits until no more than one TTL of d
+// remains.
 func MinHold(d time.Duration) Option {
 	return lasting("MinHold", d, func(s *settings) { s.minHold = d })
 }
 
-// MaxWait limits how long Acquire and Do wait for the lock. A deadline of Do's ctx would
-// end the work too. The error is then ErrHeld, or ErrUnavailable if the store did not
-// answer, and says how long they waited. TryAcquire ignores MaxWait.
+// MaxWait limits how long Acquire and Do wait for the lock. Unlike a deadline on Do's ctx,
+// it does not limit the work. When the time is up, the error is ErrHeld, or ErrUnavailable
+// if the store did not answer. TryAcquire ignores MaxWait.
 func MaxWait(d time.Duration) Option {
 	return option(func(s *settings) error {
 		if d <= 0 {
@@ -261,10 +264,12 @@ func Slots(n int) Option {
 // MaxSlots is the greatest number of slots of a lock.
 const MaxSlots = 10_000
 
-// Owner sets the label that others see while the lock is held, of at most 256 bytes. The
-// default is the host's name and the process id. It proves nothing: several holders may
-// have the same one. postgres:// and mysql:// show other processes only the label of a leader
-// (see package leader); postgres+table:// and mysql+table:// show all.
+// Owner sets the label that others see while the lock is held. It may have up to 256 bytes,
+// and the default is the host's name and the process ID. The label is only for people:
+// several holders may have the same one.
+//
+// With postgres:// and mysql://, other processes see only the label of a leader (see
+// package leader). With postgres+table:// and mysql+table://, they see every label.
 func Owner(label string) Option {
 	return option(func(s *settings) error {
 		if len(label) > MaxOwnerLen {
@@ -275,8 +280,9 @@ func Owner(label string) Option {
 	})
 }
 
-// Grace keeps others out for d longer if the holder dies or is cut off, for resources
-// that cannot check tokens. A Release is not delayed.
+// Grace keeps others out for an extra time d if the holder dies or is cut off from the
+// store. Use it to give work time to stop when a resource cannot check fencing tokens. It
+// does not delay a Release.
 func Grace(d time.Duration) Option {
 	return option(func(s *settings) error {
 		if d < 0 {
@@ -315,8 +321,9 @@ func Observe(o Observer) SetupOption {
 	})
 }
 
-// TokenBase is added to every token, so that tokens go on growing after a move to a
-// backend whose own are smaller. A backend without tokens refuses it with ErrNoToken.
+// TokenBase adds n to every fencing token. Use it to keep tokens growing after a move to a
+// store whose tokens are smaller, or after a restore. A store without tokens refuses it
+// with ErrNoToken.
 func TokenBase(n Token) SetupOption {
 	return setupOption(func(s *setup) error {
 		if n < 0 {
