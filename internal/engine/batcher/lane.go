@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// A call that is older than slow no longer counts towards the limit: its connection
-	// may be dead. But the limit rises to Limit.WithSlow calls at most. If a store answers all
-	// calls late, it is only busy: there slow grows, up to busy. If only one call is allowed
-	// at a time, soon replaces slow: nobody should wait long for the answer of a distant store.
-	slow = 250 * time.Millisecond
-	busy = time.Second
-	soon = 20 * time.Millisecond
+	// slowCallAge is the age at which a call stops counting towards Limit.Calls, because its
+	// connection may be dead. Another call may then begin, up to Limit.WithSlow in all.
+	slowCallAge = 250 * time.Millisecond
+	// maxSlowCallAge is how far that age grows for a server that answers every call late. Such a
+	// server is busy, and more calls would not help.
+	maxSlowCallAge = time.Second
+	// singleCallSlowAge replaces slowCallAge if Limit.Calls is 1, so that a caller does not wait
+	// long for somebody else's call to a distant server.
+	singleCallSlowAge = 20 * time.Millisecond
 	// grace is how long a call may last after its context has ended.
 	grace = time.Second
 	// replyGrace is how much longer a caller waits for an answer after its ctx has ended:
@@ -63,7 +65,7 @@ type deadline struct {
 
 func newLane(life context.Context, store driver.Store, t driver.Traits, limit Limit, orphan func(owner any)) *lane {
 	b := &lane{
-		store: store, batches: t.Batch > 1, limit: limit, slow: slow, orphan: orphan, life: life,
+		store: store, batches: t.Batch > 1, limit: limit, slow: slowCallAge, orphan: orphan, life: life,
 		waiting: newBacklog(max(t.Batch, 1), t.SameName),
 		dones:   sync.Pool{New: func() any { return make(chan error, 1) }},
 	}
@@ -76,7 +78,7 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 		b.maxCalls = p.MaxCalls()
 	}
 	if limit.Calls == 1 {
-		b.slow = soon
+		b.slow = singleCallSlowAge
 	}
 	return b
 }
@@ -190,7 +192,7 @@ func (b *lane) hasCapacity() bool {
 
 // slowAfter returns the age from which a call is slow for this server. b.mu is held.
 func (b *lane) slowAfter(least time.Duration) time.Duration {
-	return max(least, min(2*b.rtt.Peak(), busy))
+	return max(least, min(2*b.rtt.Peak(), maxSlowCallAge))
 }
 
 // nextBatch makes a call of the requests that are first in the queues. b.mu is held.
@@ -328,7 +330,7 @@ func (b *lane) watch() {
 	var told []*Request
 	b.mu.Lock()
 	for _, c := range slices.Clone(b.inFlight) {
-		if !c.split && time.Since(c.began) >= b.slowAfter(slow) {
+		if !c.split && time.Since(c.began) >= b.slowAfter(slowCallAge) {
 			c.split = true // now, since a renewal is repeated before its call has timed out
 			b.waiting.split(c.requests, c.began)
 		}
