@@ -30,7 +30,7 @@ compat: ## today's code beside each release: API, examples, mixed versions and i
 quick: ## the tests that need no server, and by name those that could not run
 	scripts/quick
 
-lint: ## golangci-lint, built from the module in tools/, and builds for other systems
+lint: ## golangci-lint, built from the module in tools/, for Linux, macOS and Windows
 	scripts/lint
 
 bench: ## the benchmarks, each as a ratio to the bare client; RTT=20ms for another round trip than 1ms, RTT=0 for loopback
