@@ -15,7 +15,8 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-// defaultDir returns the directory for the user who runs the process.
+// defaultDir returns the directory for the user who runs the process. The runtime directory
+// would not do: it is emptied at logout, and the token counters with it.
 func defaultDir() (string, error) {
 	root := os.Geteuid() == 0 // -1 on Windows
 	switch {

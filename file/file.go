@@ -1,53 +1,41 @@
-// Package file keeps locks between the processes of one host, in files: no server is
-// needed.
+// Package file locks between the processes of one host, with flock (on Windows, LockFileEx) on
+// files in one directory. It needs no server. Importing the package lets [lock.Open] take its
+// URLs, and [New] takes [Options] instead.
 //
-// It does not lock between hosts. A process that is stopped, but not dead, keeps its
-// lock. A writer that is stopped while it waits for readers to leave also blocks others.
+//	locker, err := lock.Open(ctx, "file:///var/lib/report/locks")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
-// # How it works
+// A lock lasts until it is released or its process ends. It does not expire, so
+// [lock.Handle.Deadline] is zero, and a frozen process keeps its lock. Two acquisitions in one
+// process exclude each other as two processes do.
 //
-// A lock is a file in one directory, and the process that has the flock on it (LockFileEx
-// on Windows) has the lock. The flock belongs to an open file, not to a process, so two
-// acquisitions in one process exclude each other as two processes do. The kernel frees it
-// at the latest when the process ends. So locks do not expire, and [lock.Handle.Deadline]
-// is zero.
+// Processes exclude each other only if they use the same directory, and each user has a
+// separate default directory. Removing the file of a held lock admits a second holder. Network
+// file systems are refused where they are detected. Fencing tokens come from counters in the
+// directory, so on an in-memory file system they are only [lock.FencingVolatile].
 //
-// Fencing tokens come from counters in the same directory. On an in-memory file system the
-// level is [lock.FencingVolatile], because a restart of the host loses every file.
-// docs/backends/file.md says more.
+// # URL
 //
-// # How it waits
+//	file:///var/lib/report/locks    that directory, an absolute path
+//	file://                         the default directory
 //
-// On Linux a waiter sleeps until the holder's file is closed (inotify). On other systems, or
-// if the user has no inotify instances left, it tries every 50 ms. There is no order between
-// processes.
+//	prefix=NAME                     see Options.Prefix
 //
-// # What breaks it
+// A URL may also have the parameters of [lock.Open], except grace. A missing directory is
+// created with mode 0700. The default directory is:
 //
-//   - Removing a lock's file, or moving another file over it, while the lock is held: the
-//     next caller creates a new file and gets the lock at once. The holder notices at its
-//     next renewal, within a third of its TTL, and its handle ends with [lock.CauseTaken].
-//   - A network file system: whether flock excludes other hosts depends on its kind, version
-//     and options. Those that the system identifies are refused.
-//   - A child process that inherited the open files ([Descriptors]) keeps the lock if the
-//     holder dies. A clean Release frees the lock nevertheless.
-//   - Two users, or two containers, exclude each other only if they use the same directory,
-//     and may both create files there. Each user has a separate default directory.
-//   - On Windows and macOS waiters poll. On Windows an open file cannot be removed, and a
-//     directory entry cannot be flushed.
+//	Linux      $XDG_STATE_HOME/interlock or ~/.local/state/interlock; for root /var/lib/interlock
+//	macOS      ~/Library/Application Support/interlock; for root /var/db/interlock
+//	Windows    %LocalAppData%\interlock
 //
-// # URL and options
-//
-//	file:///var/lib/report/locks   that directory, an absolute path
-//	file://                        the default directory
-//
-// The default is $XDG_STATE_HOME/interlock or ~/.local/state/interlock, and for root
-// /var/lib/interlock. The runtime directory would not do: it is emptied at logout, and the
-// tokens with it. On macOS the default is ~/Library/Application Support/interlock (root:
-// /var/db/interlock), on Windows %LocalAppData%\interlock. A missing directory is created,
-// with mode 0700.
-//
-// The parameter prefix sets [Options].Prefix.
+// The manual has the guarantees, sharing between users, maintenance and errors:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/file.md
 package file
 
 import (

@@ -1,36 +1,41 @@
-// Package kubernetes keeps locks in coordination.k8s.io Leases, over k8s.io/client-go. Unlike
-// client-go's leader election, it gives fencing tokens.
+// Package kubernetes keeps locks in coordination.k8s.io Leases. Unlike client-go's leader
+// election, it gives fencing tokens. Importing the package lets [lock.Open] take its URLs, and
+// [New] takes your own client instead.
 //
 //	locker, err := lock.Open(ctx, "kubernetes://shop")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
-// # How it works
+// The service account needs the verbs get, list, watch, create, update and delete on the
+// namespace's leases.
 //
-// Each lock is a Lease, which shows its holder in "kubectl get lease". An annotation has the
-// holders and waiters, and when each expires on the API server's clock. It is changed by an
-// update that compares the resourceVersion. Tokens follow the resourceVersion, so deleting
-// a Lease does not set them back.
+// Each acquisition, renewal and release is a write to the cluster's etcd. The store suits a
+// few hundred held locks and tens of acquisitions a second, so do not take a lock per request.
+// While a Locker writes more than 16 MiB a minute, Acquire waits and TryAcquire returns
+// [lock.ErrUnavailable].
 //
-// Each write stores the whole Lease in the cluster's etcd. So while a Locker writes more than
-// 16 MiB a minute, its new holders wait, and TryAcquire returns ErrUnavailable.
+// A lock can get a second holder if somebody deletes its Lease, or if the clocks of the API
+// servers differ or jump forward. Restoring etcd sets tokens back.
 //
-// # How it waits
+// # URL
 //
-// Waiters queue in the Lease, and watch it.
-//
-// # What breaks it
-//
-// API servers whose clocks differ or jump forward, and deleting a held Lease, can give a lock
-// two holders. Restoring etcd sets tokens back. docs/backends/kubernetes.md says more, and
-// has the Role that a Locker needs.
-//
-// # URL and options
-//
-//	kubernetes://namespace    the namespace is optional
+//	kubernetes://namespace    default: that of the pod, or of the kubeconfig's context
 //
 //	prefix=interlock          see Options.Prefix
 //	kubeconfig=PATH           default: $KUBECONFIG, ~/.kube/config, or the pod's service account
 //	context=NAME              of the kubeconfig
 //	server=https://HOST:PORT  replaces the API server's address
+//
+// A URL may also have the parameters of [lock.Open], such as ttl. The TTL is from 2 s to
+// 30 days, in whole seconds.
+//
+// The manual has the Role, guarantees, maintenance and errors:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/kubernetes.md
 package kubernetes
 
 import (
@@ -46,7 +51,7 @@ import (
 
 // Options are the settings of the store.
 type Options struct {
-	// Namespace has the Leases. It is required.
+	// Namespace is where the Leases are kept. It is required, and must exist.
 	Namespace string
 
 	// Prefix separates Lockers: they exclude each other only under the same Prefix.
@@ -62,6 +67,9 @@ type Client interface {
 // New returns a Locker that shares the connections and credentials of client, but not its
 // rate limit. Within ctx it checks the namespace and the user's rights: if one is missing,
 // the error is [lock.ErrRefused], with the remedy.
+//
+// Use a TTL of 90 s or more: client-go may keep a dead connection for 45 s, and a rotated
+// token for 50 s. A Locker from a URL has no such delay.
 //
 //	locker, err := kubernetes.New(ctx, clientset.CoordinationV1(), kubernetes.Options{Namespace: "shop"})
 func New(ctx context.Context, client Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {

@@ -1,40 +1,37 @@
-// Package mysql keeps locks in MySQL (from 5.7.5) and MariaDB (from 10.0.2), with
-// GET_LOCK. It is for teams whose only store is such a server. Its user only needs to log
-// in: no table, no grants.
+// Package mysql keeps locks as named locks (GET_LOCK) in MySQL 5.7.5, MariaDB 10.0.2 or
+// newer. Its user only needs to log in: there is no table and no grant. Importing the package
+// lets [lock.Open] take its URLs, and [New] takes the driver's Config instead.
 //
-// # How it works
+//	locker, err := lock.Open(ctx, "mysql://app:password@db-1:3306")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
-// A lock of GET_LOCK belongs to a connection, and ends with it. A [Store] has a
-// connection for each TTL in use, with all locks of that TTL, which must be in whole
-// seconds. The server ends a connection that has been silent for the TTL (wait_timeout).
-// A holder trusts its lock for one TTL since the last answered statement.
+// A lock ends with its connection. So a restart or a failover frees it, possibly before its
+// holder knows, and two writable servers each grant the same lock. There are no fencing
+// tokens, so use these locks only where a rare second holder does no harm. Read-only servers,
+// clusters with several primaries, and proxies that speak the MySQL protocol are refused.
 //
-// # How it waits
+// The scheme mysql+table keeps locks in a table instead, which has tokens and survives a
+// restart: see package [github.com/interlock-go/lock/sqltable].
 //
-// A waiter asks ten times a second, and at once when the same Locker has freed the lock.
-// One waiter reserves the next turn, so clients get about equal shares, in no fixed order.
+// # URL
 //
-// # What breaks it
+//	mysql://user:password@host:3306/database    also mariadb://; the database is optional
+//	mysqls://…                                  the same with verified TLS
 //
-// Each server has its own locks. So after a failover a lock can have a holder at the old
-// server and another at the new one. Clusters with several writable servers are refused,
-// as far as the server reports them, and so are replicas and proxies that speak the MySQL
-// protocol. There are no fencing tokens.
+//	prefix=NAME                      see Options.Prefix
+//	ca=FILE, cert=FILE, key=FILE     the server's CA, and the client's certificate and key
 //
-// When a connection breaks, the server frees its locks at once. If the network hides that
-// from the holder, it learns of the loss from its next ping, a second later, or when
-// its TTL runs out if nothing answers. Until then another can have the lock too.
+// A URL may also have ssl-mode, the driver's own parameters, and those of [lock.Open], such
+// as ttl. The TTL is from 1 s to 24 h in whole seconds, and cannot change while a lock is held.
 //
-// # URL and options
-//
-//	mysql://user:password@host:3306/database
-//	mysqls://…                                  the same over TLS
-//	mariadb://…                                 the same as mysql://
-//
-// A URL may have prefix, ssl-mode and the driver's own parameters: see docs/backends/mysql.md.
-//
-// The scheme mysql+table keeps locks in a table instead, with fencing tokens: see package
-// [github.com/interlock-go/lock/sqltable].
+// The manual has the guarantees, set-up, maintenance and errors:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/mysql.md
 package mysql
 
 import (
@@ -49,7 +46,8 @@ import (
 
 // Options are the settings of the store.
 type Options struct {
-	// Prefix is a namespace of any bytes. Lockers exclude each other only under the same Prefix.
+	// Prefix separates Lockers: they exclude each other only under the same Prefix.
+	// It may have any bytes, and is empty by default.
 	Prefix string
 }
 

@@ -1,62 +1,39 @@
-// Package postgres keeps locks in PostgreSQL, as session-level advisory locks, over
-// github.com/jackc/pgx/v5. Its user only needs to log in: no table, no extension.
+// Package postgres keeps locks as advisory locks in PostgreSQL 12 or newer. Its user only
+// needs to log in: there is no table and no extension. Importing the package lets
+// [lock.Open] take its URLs, and [New] takes a pgx pool instead.
 //
-//	import pglock "github.com/interlock-go/lock/postgres"
+//	locker, err := lock.Open(ctx, "postgres://app:password@db-1/shop")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
-//	locker, err := pglock.New(ctx, pool, pglock.Options{})
+// A lock ends with its connection. So a restart or a failover frees it, possibly before its
+// holder knows, and two running primaries each grant the same lock. If that would do harm,
+// use fencing tokens ([lock.Fenced]). For work in one transaction of the same database,
+// [InTx] and [InSQLTx] take a lock that ends with that transaction, and need no token.
 //
-// # How it works
+// A standby, and a pooler in transaction mode, are refused. The scheme postgres+table and
+// [NewTable] keep locks in a table instead, which works behind any pooler and survives a
+// restart: see package [github.com/interlock-go/lock/sqltable].
 //
-// An advisory lock belongs to the session that took it, and ends with it. A Locker has its
-// own sessions, which no other statement uses. The server ends a session that has been
-// silent for the TTL (since PostgreSQL 14), and the Locker pings it. That makes a session a
-// lease.
-//
-// With [lock.WithToken] a lock has a token: a position in the WAL, which is on disk
-// when Acquire returns ([lock.FencingDurable]). docs/backends/postgres.md says more.
-//
-// # How it waits
-//
-// A waiter first becomes the first in line, which keeps others out, and then takes the lock. It
-// blocks at the server if it has a session to itself, and polls otherwise: see
-// [Options.MaxWaiters]. Only the first in line keeps its place, so FIFO is not promised.
-//
-// # What breaks it
-//
-// Each primary has its own locks. So after a failover a lock can have a holder at the old
-// primary and another at the new one, until the old sessions end. If the new primary did
-// not have the whole WAL, tokens go backwards: then raise token_base. A standby, and
-// PgBouncer in any mode but session, are refused.
-//
-// If the server's wall clock jumps forward, a holder that is stopped or cut off at that
-// moment can have its lock at the same time as another.
-//
-// Each database has its own locks, even on the same server.
-//
-// The server identifies a lock by a 64-bit hash of the prefix and the name. Two names with
-// the same hash exclude each other.
-//
-// # URL and options
+// # URL
 //
 //	postgres://user:password@h1:5432,h2:5432/database
 //
-//	prefix=interlock          see Options.Prefix; also spelled lock_prefix
-//	lock_max_waiters=8        see Options.MaxWaiters; 0 for none, automatic if left out
+//	prefix=interlock      see Options.Prefix; also spelled lock_prefix
+//	lock_max_waiters=8    see Options.MaxWaiters; 0 for none, automatic if left out
 //
-// It also takes the parameters of libpq and pgx, such as sslmode or host=/socket/directory,
-// and those of every Locker: see [lock.Open]. The TTL is from 1 s to 24 h, and cannot be
-// changed while a lock is held. A Locker can use at most four different TTLs at a time.
+// Of several hosts, the primary is used. Each database has its own locks. A URL may also have
+// the parameters of libpq and pgx, such as sslmode, and those of [lock.Open], such as ttl.
+// The TTL is from 1 s to 24 h, and cannot change while a lock is held. A Locker can use at
+// most four different TTLs at a time.
 //
-// # Behind a transaction pooler
-//
-// The scheme postgres+table, and [NewTable], keep locks in a table instead: see package
-// [github.com/interlock-go/lock/sqltable].
-//
-// # In a transaction
-//
-// For work in the same database, [InTx] takes a lock that belongs to the work's own
-// transaction. The lock cannot end before the transaction does, so no token is needed.
-// [InSQLTx] does the same for database/sql and GORM.
+// The manual has the guarantees, set-up, maintenance and errors:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/postgres.md
 package postgres
 
 import (
@@ -79,10 +56,12 @@ type Options struct {
 	// "interlock" if empty; at most 128 bytes, without a zero byte.
 	Prefix string
 
-	// MaxWaiters limits the extra connections on which a Locker waits for locks, or holds locks
-	// that it has waited for. Further waiters poll. A negative number stands for none. With 0,
-	// waiters open up to 8 while less than a third of the server's connections are in use, and
-	// none behind a pooler.
+	// MaxWaiters limits the extra connections that a Locker opens to wait for locks. A waiter
+	// with such a connection gets a released lock at once, and keeps the connection while it
+	// holds the lock. Other waiters poll, and notice a release within 0.2 s.
+	//
+	// With 0, waiters open up to 8 while less than a third of the server's connections are in
+	// use, and none behind a pooler. A negative number allows none.
 	MaxWaiters int
 
 	// Logger gets a warning when the server's timeline has changed, as after a

@@ -14,6 +14,11 @@ import (
 
 // session is one of the Locker's connections, with its locks. Whoever has its turn reads the
 // next answer. Others wait for the turn, or send their calls behind (session_pipeline.go).
+//
+// An advisory lock ends with its session. The server ends a session that has been silent for the
+// TTL (idle_session_timeout), and the Locker pings it, which makes the session a lease. It is not
+// a connection of the application's pool: a driver closes the connection of a cancelled
+// statement, which would free all its locks.
 type session struct {
 	poolEntry
 	st          *store

@@ -1,30 +1,39 @@
 // Package sqltable keeps locks as rows of a table in Postgres, MySQL, MariaDB or SQLite,
-// through your own [*sql.DB] and any driver.
+// through your own [*sql.DB] and any driver. The locks survive a restart of the database,
+// work through PgBouncer in transaction mode, and have fencing tokens.
 //
 //	locker, err := sqltable.New(ctx, db, sqltable.Postgres, sqltable.Options{Table: "locks.lease"})
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
-// # How it works
+// The user needs SELECT, INSERT, UPDATE and DELETE on the table. [New] creates the table if it
+// may, and [Dialect.Schema] returns the statement for your own migrations. Limit the age of
+// db's connections with SetConnMaxLifetime, so that the Locker follows a switchover. With pgx
+// behind a transaction pooler, set default_query_exec_mode=exec.
 //
-// A row has a lock's holders and waiters, and when each expires on the database's clock.
-// It is changed by an UPDATE that compares its version. No statement needs a transaction
-// or session state, so the store works through PgBouncer in transaction mode, and locks
-// outlive their connections and a restart of the server. Every exclusive lock has a token.
+// A lock can get a second holder after a failover to a replica that lagged, after a forward
+// jump of the database's clock, or if a migration tool drops the table.
 //
-// # How it waits
+// # URL
 //
-// Waiters queue in the row and poll it, faster near the front. They hold no connection.
-//
-// # What breaks it
-//
-// A failover to a replica that lagged, and a forward jump of the database's clock, can
-// give a lock two holders. docs/backends/sqltable.md says more.
-//
-// # URL and options
+// With [lock.Open] and one of these URLs, the Locker makes its own connections:
 //
 //	postgres+table://user:password@host/database    import lock/postgres
 //	mysql+table://user:password@host/database       import lock/mysql
 //
-// A URL may have table and prefix: see [Options]. For a pgx pool use postgres.NewTable.
+//	table=locks.lease    see Options.Table
+//	prefix=interlock     see Options.Prefix
+//
+// A URL may also have the database's connection parameters, and those of [lock.Open], such as
+// ttl. The TTL is from 1 s to 30 days. For a pgx pool, use postgres.NewTable.
+//
+// The manual has the guarantees, set-up, maintenance and errors:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/sqltable.md
 package sqltable
 
 import (
