@@ -5,6 +5,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,13 +80,17 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// version returns the module's version, if go install built it, or the commit.
+// archiveVersion is set by scripts/archives, through the linker.
+var archiveVersion string
+
+// version returns the version of the archive, or of the module if go install built it, or
+// else the commit.
 func version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"
 	}
-	v := info.Main.Version
+	v := cmp.Or(archiveVersion, info.Main.Version)
 	if v == "" || v == "(devel)" {
 		v = "unreleased"
 		for _, s := range info.Settings {
