@@ -1,7 +1,7 @@
 # What a developer types. The work itself is in scripts/, which CI calls too.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test long extra acceptance operations compat quick lint bench soak containers release
+.PHONY: help demo test long extra record acceptance operations compat quick lint bench soak containers release
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -12,11 +12,14 @@ demo: ## sellers empty a shelf in six ways, and are stopped in the middle of a s
 test: ## the tests, with the race detector: all modules on every server
 	scripts/test
 
-long: ## the long tests: slow scenarios, mutants, the record and the simulator
+long: ## the long tests: slow scenarios, mutants and the simulator
 	scripts/test long
 
 extra: ## the tests on kube-apiserver and MySQL, which it installs with micromamba
 	scripts/test extra
+
+record: ## the failure scenarios of docs/record.md, with Interlock and other libraries; each release runs it
+	scripts/test record
 
 acceptance: ## ordinary use: the built command and the public API, with defaults, on stock servers
 	scripts/acceptance
@@ -40,7 +43,7 @@ soak: ## random faults over processes that take locks: STORES="redis etcd+zookee
 	scripts/soak $(STORES)
 
 release: ## static binaries, manual pages, container images and checksums, in dist/; PLATFORMS="linux/arm64" for one
-	scripts/release
+	scripts/archives
 
 containers: ## storetest on all five stores, and Redis conformance, in containers
 	scripts/container-stage

@@ -71,24 +71,19 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestRecord_Long plays the scenarios with Interlock, and fails where something else comes of
-// one than the page says. With -run Record or -update it plays them with the others too.
-func TestRecord_Long(t *testing.T) {
+// TestRecord_AllLibraries plays the scenarios, and fails where Interlock's outcome differs from
+// the page. Another library's is only logged: it changes with its version. make record runs it.
+func TestRecord_AllLibraries(t *testing.T) {
 	r := readRecord(t)
 	if *update {
 		t.Cleanup(func() { r.write(t) })
 	}
-	// What others do changes with their versions, and then the page is to be made anew.
-	others := *update || strings.Contains(flag.Lookup("test.run").Value.String(), "Record")
 	for _, s := range stores {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			shared := s.start(t)
 			for _, sc := range scenarios {
 				for _, l := range sc.libraries(s) {
-					if l.name != interlock && !others {
-						continue
-					}
 					t.Run(sc.name+"/"+l.name, func(t *testing.T) {
 						t.Parallel()
 						is := play(t, s, shared, l, sc)
