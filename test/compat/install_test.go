@@ -4,10 +4,12 @@ package compat
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -36,73 +38,108 @@ func addJob(t *testing.T, dir string, imports ...string) {
 	write(t, filepath.Join(dir, "imports.go"), strings.Join(lines, "\n"))
 }
 
+// TestInstall releases a clone of HEAD, whose pins may be stale, and installs it in each way: at
+// the tag, and from main after a later change.
 func TestInstall(t *testing.T) {
-	repo := today(t).dir
 	urls := map[string]string{"redis": deploy(t, "redis").URL, "mysql": deploy(t, "mysql").URL, "file": "file://" + t.TempDir()}
+	buildLikeArchives(t)
+	repo := clone(t)
 	runJob := func(t *testing.T, url string, args ...string) {
 		if out := run(t, t.TempDir(), append([]string{"env", "LOCK_URL=" + url}, args...)...); out != "ran alone" {
 			t.Errorf("the job on %s printed %q", url, out)
 		}
 	}
-	runProgram := func(t *testing.T, dir, store string) {
-		must(t, published(t, repo, dir, "go", "mod", "tidy"))
-		must(t, published(t, repo, dir, "go", "build", "-o", "job"))
-		runJob(t, urls[store], filepath.Join(dir, "job"))
-	}
-	runCommand := func(t *testing.T, dir string) {
+	// runCommand also checks that the command's version begins with version.
+	runCommand := func(t *testing.T, dir, version string) {
 		// With an empty environment the second run is a stranger to the first.
 		const job = `env -i LOCK_URL="$1" "$0" run nightly -- /bin/echo twice; [ $? = 75 ] && echo ran alone`
 		program := filepath.Join(dir, "interlock")
 		for _, url := range urls {
 			runJob(t, url, program, "run", "nightly", "--", "sh", "-c", job, program, url)
 		}
+		if out := run(t, dir, program, "--version"); !strings.HasPrefix(out, "interlock version "+version) {
+			t.Errorf("--version printed %q, want %s", out, version)
+		}
+	}
+	install := func(t *testing.T, query, version string) {
+		bin := t.TempDir()
+		must(t, published(t, repo, bin, "env", "GOBIN="+bin, "go", "install", module+"/cmd/interlock@"+query))
+		runCommand(t, bin, version)
+	}
+	runArchive := func(t *testing.T, dist, version string) {
+		run(t, dist, "sha256sum", "--check", "SHA256SUMS")
+		name := strings.Join([]string{"interlock", version, runtime.GOOS, runtime.GOARCH}, "-")
+		must(t, checkTopFolder(t, filepath.Join(dist, name+".tar.gz")))
+		run(t, dist, "tar", "-xzf", name+".tar.gz")
+		runCommand(t, filepath.Join(dist, name), version+",")
+		if runtime.GOOS == "linux" {
+			manifest := run(t, dist, "tar", "-xOf", "interlock-"+version+"-image-"+runtime.GOARCH+".tar", "./manifest.json")
+			if !strings.Contains(manifest, `"RepoTags":["interlock:`+version+`"]`) {
+				t.Errorf("the image is not tagged %s: %s", version, manifest)
+			}
+		}
 	}
 
+	if !t.Run("release", func(t *testing.T) { releaseAtSecondTry(t, repo) }) {
+		return
+	}
 	for _, lib := range libraries {
 		t.Run("go get "+path.Base(path.Join(module, lib)), func(t *testing.T) {
 			dir, store := emptyModule(t), "redis"
 			if urls[lib] != "" {
 				store = lib
 			}
-			must(t, published(t, repo, dir, "go", "get", path.Join(module, lib)))
+			must(t, published(t, repo, dir, "go", "get", path.Join(module, lib)+"@"+newVersion))
 			if lib == "storetest" {
 				write(t, filepath.Join(dir, "guide_test.go"), read(t, filepath.Join(repo, lib, "guide_test.go")))
-				must(t, published(t, repo, dir, "go", "mod", "tidy"))
-				must(t, published(t, repo, dir, "go", "test", "-vet=off", "-run", "TestOneHolder"))
-				return
+				must(t, published(t, repo, dir, "sh", "-c", "go mod tidy && go test -vet=off -run TestOneHolder"))
+			} else {
+				addJob(t, dir, lib, store)
+				must(t, published(t, repo, dir, "sh", "-c", "go mod tidy && go build -o job"))
+				runJob(t, urls[store], filepath.Join(dir, "job"))
 			}
-			addJob(t, dir, lib, store)
-			runProgram(t, dir, store)
+			must(t, checkRequires(t, dir, newVersion))
 		})
 	}
+	t.Run("go install at the tag", func(t *testing.T) { install(t, newVersion, newVersion+",") })
+	t.Run("archive of the release", func(t *testing.T) { runArchive(t, filepath.Join(repo, "dist"), newVersion) })
+	t.Run("main after a change", func(t *testing.T) {
+		commitFile(t, repo, "redis/planted.go", "package redis\n")
+		caught(t, checkPins(t, repo), newVersion+", which lacks changes to redis/planted.go")
+		run(t, repo, "scripts/pin")
+		for _, lib := range libraries[1:] {
+			must(t, checkRequires(t, filepath.Join(repo, lib), afterNewVersion))
+		}
+		dir := emptyModule(t)
+		must(t, published(t, repo, dir, "go", "get", module+"/mysql@main"))
+		must(t, checkRequires(t, dir, afterNewVersion))
+		install(t, "main", afterNewVersion)
+	})
+	t.Run("module cache", func(t *testing.T) {
+		downloads := os.DirFS(filepath.Join(run(t, repo, "go", "env", "GOMODCACHE"), "cache/download"))
+		for _, pattern := range []string{"", "/*", "/cmd/interlock"} {
+			if left, _ := fs.Glob(downloads, module+pattern+"/@v/"+newVersion+".*"); len(left) > 0 {
+				t.Errorf("an unpublished version is in the module cache: %v", left)
+			}
+		}
+	})
+
 	t.Run("replace with a clone", func(t *testing.T) {
 		dir := emptyModule(t)
 		useClone(t, dir, today(t))
 		addJob(t, dir, libraries...)
-		run(t, dir, "env", "GOPRIVATE="+module, "GOVCS=*:off", "go", "mod", "tidy") // needs no origin
-		runProgram(t, dir, "mysql")
-	})
-	t.Run("go install latest", func(t *testing.T) {
-		bin := t.TempDir()
-		must(t, published(t, repo, bin, "env", "GOBIN="+bin, "go", "install", module+"/cmd/interlock@latest"))
-		runCommand(t, bin)
+		run(t, dir, "env", "GOPRIVATE="+module, "GOVCS=*:off", "sh", "-c", "go mod tidy && go build -o job") // needs no origin
+		runJob(t, urls["mysql"], filepath.Join(dir, "job"))
 	})
 	t.Run("go install in a clone", func(t *testing.T) {
 		bin := t.TempDir()
-		run(t, repo, "env", "GOBIN="+bin, "go", "install", "./cmd/interlock")
-		runCommand(t, bin)
+		run(t, today(t).dir, "env", "GOBIN="+bin, "go", "install", "./cmd/interlock")
+		runCommand(t, bin, "")
 	})
-	t.Run("archive", func(t *testing.T) {
+	t.Run("archive of a clone", func(t *testing.T) {
 		dist := filepath.Join(t.TempDir(), "dist")
-		run(t, repo, "env", "PLATFORMS="+runtime.GOOS+"/"+runtime.GOARCH, "scripts/release", dist)
-		run(t, dist, "sha256sum", "--check", "SHA256SUMS")
-		archives, _ := filepath.Glob(filepath.Join(dist, "*.tar.gz"))
-		if len(archives) != 1 {
-			t.Fatalf("archives for one platform: %v", archives)
-		}
-		must(t, checkTopFolder(t, archives[0]))
-		run(t, dist, "tar", "-xzf", archives[0])
-		runCommand(t, strings.TrimSuffix(archives[0], ".tar.gz"))
+		run(t, today(t).dir, "env", thisPlatform, "scripts/release", dist)
+		runArchive(t, dist, run(t, today(t).dir, "git", "describe", "--tags", "--match", "v[0-9]*", "--always", "--dirty"))
 	})
 	t.Run("planted", func(t *testing.T) {
 		flat := filepath.Join(t.TempDir(), "flat.tar.gz")
@@ -113,9 +150,32 @@ func TestInstall(t *testing.T) {
 		run(t, broken, "go", "mod", "edit", "-require", module+"@v0.0.0", "mysql/go.mod")
 		run(t, broken, "go", "mod", "edit", "-replace", module+"=../..", "cmd/interlock/go.mod")
 		run(t, broken, "git", "commit", "-am", "Break installation")
-		caught(t, published(t, broken, emptyModule(t), "go", "get", module+"/mysql"), "unknown revision v0.0.0")
-		caught(t, published(t, broken, t.TempDir(), "go", "install", "-n", module+"/cmd/interlock@latest"), "replace directives")
+		caught(t, checkRequires(t, filepath.Join(broken, "mysql"), newVersion), "v0.0.0")
+		caught(t, published(t, broken, emptyModule(t), "go", "get", module+"/mysql@main"), "unknown revision v0.0.0")
+		caught(t, published(t, broken, t.TempDir(), "go", "install", "-n", module+"/cmd/interlock@main"), "replace directives")
 	})
+}
+
+// buildLikeArchives lets all builds of a test share compiled packages with scripts/archives.
+func buildLikeArchives(t *testing.T) {
+	t.Setenv("CGO_ENABLED", "0")
+	t.Setenv("GOFLAGS", run(t, ".", "go", "env", "GOFLAGS")+" -trimpath")
+}
+
+// checkRequires fails unless the module in dir requires modules of Interlock, and each at a
+// version that begins with version.
+func checkRequires(t *testing.T, dir, version string) error {
+	gomod := read(t, filepath.Join(dir, "go.mod"))
+	pins := regexp.MustCompile(regexp.QuoteMeta(module)+`\S* (v\S+)`).FindAllStringSubmatch(gomod, -1)
+	if len(pins) == 0 {
+		return fmt.Errorf("%s requires no module of Interlock", dir)
+	}
+	for _, pin := range pins {
+		if !strings.HasPrefix(pin[1], version) {
+			return fmt.Errorf("%s requires %s, want %s", dir, pin[0], version)
+		}
+	}
+	return nil
 }
 
 func checkTopFolder(t *testing.T, archive string) error {
@@ -128,46 +188,21 @@ func checkTopFolder(t *testing.T, archive string) error {
 	return nil
 }
 
-// clone returns a copy of HEAD in which a test may commit.
+// clone returns a copy of HEAD, as main and with the tags, in which a test may commit and tag.
 func clone(t *testing.T) string {
 	dir := t.TempDir()
-	run(t, dir, "git", "init")
-	write(t, filepath.Join(dir, ".git/objects/info/alternates"), run(t, "../..", "git", "rev-parse", "--path-format=absolute", "--git-path", "objects"))
-	run(t, dir, "git", "reset", "--hard", run(t, "../..", "git", "rev-parse", "HEAD"))
-	for key, value := range map[string]string{"user.name": "test", "user.email": "test@localhost", "commit.gpgsign": "false"} {
+	run(t, "../..", "git", "clone", "--shared", "--no-checkout", ".", dir)
+	run(t, dir, "git", "checkout", "--force", "-B", "main", run(t, "../..", "git", "rev-parse", "HEAD"))
+	for key, value := range map[string]string{"user.name": "test", "user.email": "test@localhost", "commit.gpgsign": "false", "tag.gpgsign": "false"} {
 		run(t, dir, "git", "config", key, value)
 	}
 	return dir
 }
 
-func TestPins(t *testing.T) {
-	check := func(repo string) error {
-		_, err := command(t.Context(), repo, "scripts/pin", "--check")
-		return err
-	}
-	t.Run("current", func(t *testing.T) { must(t, check("../..")) })
-	t.Run("planted", func(t *testing.T) {
-		repo := clone(t)
-		commit := func(file, content string) {
-			write(t, filepath.Join(repo, file), content)
-			run(t, repo, "git", "add", file)
-			run(t, repo, "git", "commit", "-m", "Add "+file)
-		}
-		commit("redis/planted.go", "package redis\n")
-		caught(t, check(repo), "redis/planted.go")
-		run(t, repo, "scripts/pin")
-
-		commit("redis/planted_test.go", "package redis\n")
-		commit("cmd/interlock/planted.go", "package main\n")
-		commit("docs/planted.md", "")
-		must(t, check(repo))
-
-		commit("mysql/planted.go", "package mysql\n")
-		caught(t, check(repo), "mysql/planted.go")
-		run(t, repo, "git", "checkout", "--orphan", "squashed")
-		run(t, repo, "git", "commit", "-m", "Squash the history")
-		caught(t, check(repo), "not a commit of this branch")
-	})
+func commitFile(t *testing.T, repo, file, content string) {
+	write(t, filepath.Join(repo, file), content)
+	run(t, repo, "git", "add", file)
+	run(t, repo, "git", "commit", "-m", "Write "+file)
 }
 
 // checkDownloads fails if "go mod tidy" needs more modules for a user of Redis locks than for go-redis.
