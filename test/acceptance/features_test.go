@@ -22,7 +22,7 @@ var updateFeatures = flag.Bool("update-features", false, "write the table of sto
 // TestFeatureTable compares the README's table with what Lockers on stock servers report.
 func TestFeatureTable(t *testing.T) {
 	t.Parallel()
-	table := "| store | URL | fencing tokens | read-write lock | semaphore | FIFO | Inspect | once per period | tickets | `leader.Watch` | TTL | locks survive |\n|---|---|---|---|---|---|---|---|---|---|---|---|\n"
+	table := "| store | URL | fencing tokens | read-write lock | semaphore | FIFO | Inspect | once per period | tickets | `leader.Watch` | TTL | survives |\n|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 	for _, r := range []struct{ store, title, example string }{
 		{"redis", "Redis, Valkey", "redis://host"},
 		{"redlock", "Redlock", "redlock://h1,h2,h3"},
@@ -81,7 +81,7 @@ func features(t *testing.T, d *deployment) []string {
 	}
 	return []string{
 		tokens, yes[g.Shared], slots, yes[g.FIFO], yes[err == nil], yes[g.Records], yes[g.Detach], watch,
-		ttl, strings.Replace(g.Survives.String(), "none", "no store fault", 1),
+		ttl, g.Survives.String(),
 	}
 }
 
