@@ -1,54 +1,34 @@
-// Package etcd keeps locks in etcd 3.4 or newer, over go.etcd.io/etcd/client/v3,
-// on one server or a cluster. Its fencing tokens have the strongest level:
-// [lock.FencingConsensus].
+// Package etcd keeps distributed locks in etcd 3.4 or newer. With three or more members, locks
+// survive the loss of a minority. Fencing tokens have the strongest level, [lock.FencingConsensus].
 //
 //	import _ "github.com/interlock-go/lock/etcd"
 //
 //	locker, err := lock.Open(ctx, "etcd://h1:2379,h2:2379,h3:2379")
-//
-// # How it works
-//
-// Each acquisition has a key in the queue of its name, and the first in the queue has the
-// lock. Taking a free lock is one round trip. The token is the revision that created the
-// key. A Locker has one lease per TTL in use and 256 locks.
-// A detached lock has a lease of its own, whose time starts again at each restart or
-// election. docs/backends/etcd.md says more.
-//
-// # How it waits
-//
-// A waiter watches the key before its own. So a release wakes only one waiter, in the order
-// in which they came. A waiter that dies or is cut off loses its place after 2 to 3 s,
-// whatever its TTL.
-//
-// # What breaks it
-//
-// A lock can have two holders, and tokens can go backwards, if etcd loses recent data:
-// after a restore from a snapshot, or if most members lose their disks. Then raise
-// token_base above the highest token that the storage has seen. The servers' clocks do not
-// matter, but their rates do: holders trust a lock for 1 % of the TTL and 100 ms less.
-//
-// If somebody deletes a lock's key, the next in the queue gets the lock. The holder learns
-// of that from its next renewal, within a third of the TTL.
-//
-// # URL and options
-//
-//	etcd://user:password@h1:2379,h2:2379    the default port is 2379
-//	etcds://…                               the same over TLS
-//
-//	ca= cert= key=    PEM files, for etcds: the servers' CA; the client's certificate and key
-//	prefix=           the beginning of all keys, such as team/app or /team/; or use the URL's path
-//	leading_slash=    true to put a slash before a prefix that is given as the path
-//
-// and those of every Locker: see [lock.Open]. The default prefix is interlock. The TTL is
-// in whole seconds, from 2 s (or the shortest that the servers' election timeout allows) to
-// 30 days, and cannot be changed while a lock is held. A Locker can use at most four
-// different TTLs at a time.
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
 //
 // To use your own client, call [New].
 //
-// # Rights
+// A lock can have two holders, and tokens can go backwards, after a snapshot is restored or most
+// members lose their disks. Set token_base to the highest token in your storage before you go on.
+// Enable auto-compaction on the servers, or every acquisition takes space for ever.
 //
-// A user needs readwrite on the range of the prefix.
+// # URL
+//
+//	etcd://user:password@h1:2379,h2,h3?prefix=shop    the default port is 2379
+//	etcds://…                                         the same over TLS
+//
+// The user needs readwrite on the keys under [Options.Prefix]. For TLS, ca, cert and key name PEM
+// files. The parameters of [lock.Open] apply too.
+//
+// The TTL is in whole seconds, from 2 s (more with a long election timeout) to 30 days, and cannot
+// change while a lock is held. A Locker can use at most four different TTLs at a time.
+//
+// The manual has the servers' settings, maintenance and troubleshooting:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/etcd.md
 package etcd
 
 import (
@@ -65,15 +45,16 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
 
-// Options are the settings of the store.
+// Options are the settings for [New]. The zero value is ready to use.
 type Options struct {
 	// Prefix is the first part of each key, before a slash; "interlock" if empty.
 	// Letters, digits and -_.:@+=,/ in any order, at most 128 bytes. Lockers
 	// exclude each other only under the same Prefix. Slashes at its ends are dropped.
+	// In a URL: the path, or the parameter prefix, which keeps a leading slash.
 	Prefix string
 
 	// LeadingSlash puts a slash before the Prefix, for a user with rights on a range such as
-	// /team/. Lockers with and without it do not exclude each other.
+	// /team/. Lockers with and without it do not exclude each other. In a URL: leading_slash.
 	LeadingSlash bool
 }
 

@@ -1,29 +1,28 @@
-// Package memory keeps locks in the memory of one process, for tests and for programs of
-// one process. It is also the shortest example of a [driver.Store], and passes the same
-// suite as the others.
+// Package memory keeps locks in the memory of one process, mainly for tests. It is also the
+// shortest example of a [driver.Store].
 //
-// # How it works
+//	store := memory.NewStore()
+//	locker, err := memory.New(ctx, store) // any number of Lockers can share a store
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
 //
-// A [Store] has a queue for each name. The first in the queue has the lock, together with those
-// behind it that may share it with all before them. A holder leaves the queue when it
-// releases the lock, when its time is over, or when the lock is broken. Tokens come from
-// one counter of the store.
+// [Store.Break] takes a lock away, to test how your code reacts.
 //
-// # How it waits
+// Other processes do not see these locks. Locks, the records of package once and the token counter
+// are lost when the process ends, so tokens have the level [lock.FencingVolatile].
 //
-// Waiters stand in the queue behind the holders, in the order in which they came.
-//
-// # What breaks it
-//
-// Other processes do not see these locks. When the process ends, the locks, the records of
-// package once and the counter are gone, so its tokens are only FencingVolatile.
-//
-// # URL and options
+// # URL
 //
 //	memory://name
 //
-// is one store per name, process and value of the parameter prefix. Locks of the same
-// store exclude each other, whichever Locker took them.
+// The process has one store for each name and value of the parameter prefix: see [Named]. The
+// parameters of [lock.Open] apply too.
+//
+// The manual has the guarantees and troubleshooting:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/memory.md
 package memory
 
 import (

@@ -12,8 +12,8 @@ import (
 // its methods may be called from many goroutines at once.
 type Store struct {
 	mu     sync.Mutex
-	queues map[string][]*claimState
-	last   int64 // the latest token
+	queues map[string][]*claimState // for each name its holders, and then its waiters in order of arrival
+	last   int64                    // the latest token
 
 	key     storeKey // zero unless a URL names the store
 	records map[string]int64

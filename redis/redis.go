@@ -1,80 +1,41 @@
-// Package redis keeps locks in Redis 6 or newer, over
-// github.com/redis/go-redis/v9: on one server, on a master that Sentinels watch,
-// or in a Cluster.
+// Package redis keeps distributed locks in Redis 6 or newer, or Valkey: on one server, behind
+// Sentinels, or in a Cluster.
 //
 //	import _ "github.com/interlock-go/lock/redis"
 //
 //	locker, err := lock.Open(ctx, "redis://user:password@host:6379/0")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
 //
-// # How it works
+// To use your own go-redis client, call [New].
 //
-// A lock is one key with a time to live, which holds the id of its holder. SET NX PX takes
-// a free lock. Lua scripts take a lock that was held a moment ago, renew locks, and free
-// one or hand it on. Each step takes one round trip, which callers of a Locker share if
-// they come at the same time. docs/backends/redis.md says more.
+// A lock can have two holders after a failover, a split brain, a restart without appendfsync
+// always, or a jump of the server's clock. If that would corrupt data, set fencing=counter and
+// have your storage check the tokens. A server whose maxmemory-policy is not noeviction is refused.
 //
-// # How it waits
+// # URL
 //
-// A waiter is in a queue at the server. A release offers the lock to the first, and tells
-// it by PUBLISH. The waiter then takes the lock with its own request, and the full TTL. Each
-// waiter also asks once a second, in case a message was lost or others before it have died.
+//	redis://user:password@host:6379/0    one server, database 0; valkey:// is the same
+//	rediss://…                           the same over TLS; also valkeys://
+//	unix:///run/redis.sock?db=0          a Unix socket
+//	redis://h1,h2,h3                     a Cluster; add cluster=true if you list one host
+//	redis://s1,s2,s3/0?sentinel=NAME     Sentinels, and their name for the master
 //
-// # What breaks it
-//
-// Two can hold a lock
-//
-//   - after a failover to a replica that did not have it yet. With replicas=n that is rare,
-//     not impossible;
-//   - while a master that was replaced still answers its holder, as in a network that is cut
-//     in two, or for 15 s after its host name has moved;
-//   - after a restart of a server that does not write each change to disk (appendfsync
-//     always does);
-//   - when the server's wall clock jumps forward, which ends times to live early;
-//   - when somebody deletes the key, or the server evicts it.
-//
-// In the second case a holder learns of it only when the old master is gone. Else it does from
-// its next renewal, or at the latest when its time to live is over. Use this package where a
-// second holder is a nuisance. Where it would corrupt data, turn on fencing=counter, and have
-// the storage check the tokens.
-//
-// # URL and options
-//
-//	redis://user:password@host:6379/0        one server, database 0
-//	rediss://…                               the same over TLS
-//	valkey://…, valkeys://…                  aliases
-//	unix:///run/redis.sock?db=0              a Unix socket
-//	redis://h1,h2,h3                         a Cluster; cluster=true if one host is named
-//	redis://s1,s2,s3/0?sentinel=NAME         Sentinels, port 26379, and their name for the master
-//
-//	prefix=interlock:       the start of each key and channel
-//	raw_keys=false          true: the key is exactly prefix + name, as with redsync and redislock
-//	fencing=none|counter    tokens
-//	replicas=0              how many replicas must have a lock before it counts
-//	replica_timeout=1s      how long to wait for them; below 3s
-//	eviction=refuse|allow   whether to accept a server that may evict locks
-//	pool_size=              connections for each server; 10 for each processor
-//	ca= cert= key=          PEM files, for rediss: the server's CA; the client's certificate and key
-//	sentinel_user= sentinel_password=
-//
-// and those of go-redis and of every Locker: see [lock.Open]. The time to live is from 100 ms to
-// 30 days.
-//
-// With a client of your own, use [New], which has the same settings in [Options]. The
-// client may have any options: calls obey ctx even if the client does not. A time-out
-// that is much longer than the locks' time to live makes an outage look longer.
+// Each field of [Options] names its URL parameter. For TLS, ca, cert and key name PEM files. The
+// parameters of [lock.Open] apply too. The TTL can be from 100 ms to 30 days.
 //
 // # Rights
 //
-// An ACL user needs, for the prefix app:
+// With prefix=app: an ACL user needs at least:
 //
 //	~app:* &app:* +eval +evalsha +get +set +del +pttl +pexpire +time
 //	+zadd +zrem +zrange +zrank +hset +hget +hdel +publish +subscribe
 //
-// +incr as well for fencing=counter, +wait for replicas, and in a Cluster
-// +cluster|slots, +command and +asking. +info is needed to check the eviction policy;
-// without it that is not checked. Without the channels, +publish or +subscribe,
-// waiters have to ask by themselves. If another right is missing, opening the Locker fails
-// and says which.
+// The manual has all parameters and rights, the server's settings, maintenance and troubleshooting:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/redis.md
 package redis
 
 import (
@@ -92,27 +53,31 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// Options are the settings of package redis. The zero value is ready.
+// Options are the settings for [New]. The zero value is ready to use.
 type Options struct {
 	// Prefix is the start of each key and channel, at most 128 bytes; "interlock:" if
-	// empty. Lockers exclude each other only under the same Prefix.
+	// empty. Lockers exclude each other only under the same Prefix. In a URL: prefix.
 	Prefix string
 
-	// Replicas is how many replicas must have a lock, or a renewal, before it counts.
+	// Replicas is how many replicas must confirm a lock or a renewal before it counts. That
+	// makes it rare, but not impossible, for a failover to lose a lock. In a URL: replicas.
 	Replicas int
 
-	// ReplicaTimeout is how long to wait for them, in whole milliseconds; 1 s if 0.
+	// ReplicaTimeout is how long to wait for the replicas, in whole milliseconds; 1 s if 0.
+	// In a URL: replica_timeout, which must be below 3s.
 	ReplicaTimeout time.Duration
 
-	// Counter turns on fencing tokens.
+	// Counter gives each exclusive lock a fencing token of the level [lock.FencingVolatile].
+	// In a URL: fencing=counter.
 	Counter bool
 
-	// AllowEviction accepts a server that may evict locks when its memory is full.
+	// AllowEviction accepts a server that may evict locks when its memory is full. An evicted
+	// lock can have two holders. In a URL: eviction=allow.
 	AllowEviction bool
 
 	// RawKeys makes a lock's key exactly Prefix + name, with no default Prefix, so that the Locker
 	// excludes redsync, redislock and other users of SET NX on that key. Waiters then poll, as
-	// theirs do. Lockers with and without RawKeys do not exclude each other. See docs/moving-in.md.
+	// theirs do. Lockers with and without RawKeys do not exclude each other. In a URL: raw_keys.
 	RawKeys bool
 }
 

@@ -117,17 +117,20 @@ var (
 //
 // A lock that MinHold keeps gets a plus sign before its token, so that Break may delete it.
 //
-// The key void is given if a request for the lock had no answer. The claim must then be
-// freed again until no copy of that request can arrive any more. If a copy takes the lock
-// meanwhile, that keeps nobody out, because void names the claim. It does so for as long
-// as such a lock can live, even if nobody frees the claim again.
+// If a request for the lock had no answer, it may still reach the server after this release,
+// and take the lock for nobody. The caller then passes the key void, in which the script leaves
+// a tombstone for the claim. A lock whose holder has a tombstone counts as free. The caller
+// also repeats the release until maxRequestDelay has passed, to delete such a lock.
 //
 // KEYS lock, queue, waiters [, void]; or the lock alone, see isSlotMigrating
 // ARGV id, prefix of the channels, the result of store.listeners, how much
 // longer to keep others out, ttl of the request; times in ms
 //
-// It answers how much longer a copy may arrive, or 0; and -1 less that if the caller did not
-// have the lock.
+// The reply is one integer with two results: whether the caller held the lock, and left, the
+// time in ms during which the unanswered request may still arrive. Without void, left is 0.
+//
+//	reply >= 0    the caller held the lock, and left is the reply
+//	reply < 0     the caller did not hold it, and left is -1 - reply
 var releaseScript = redisconn.NewScript(`
 local id, channels, listeners, keep, ttl = unpack(ARGV)
 local void = KEYS[4]
@@ -155,7 +158,13 @@ end
 ` + voiding + `return mine and 0 or -1
 `)
 
-// voiding is the end of a script that frees a lock. See releaseScript for the key void.
+// voiding is the end of a script that frees a lock. It maintains the key void (see releaseScript),
+// a sorted set of tombstones: claim ids, each scored by the time at which it expires.
+//
+// Each call looks at the ten oldest tombstones, and removes those that have expired. That keeps
+// the set small, because a call adds at most one. The claim's own tombstone is written by its first
+// release. It outlives any lock that the late request can take, so that lock keeps nobody out even
+// if the caller dies. A release that comes when the request can no longer arrive removes it.
 var voiding = `if void then
   local t = redis.call('TIME')
   local now, late = t[1] * 1000 + math.floor(t[2] / 1000), ` + lateFor + `

@@ -12,7 +12,8 @@ import (
 )
 
 // quarantine decides whether a server has a vote. It goes by the server's mark, which names
-// the run of the server and the time since which it has kept its data.
+// the run of the server and the time since which it has kept its data. The server's uptime
+// cannot replace the mark, because it grows when the machine's clock is set forward.
 type quarantine struct {
 	maxTTL  time.Duration
 	enabled bool

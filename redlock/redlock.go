@@ -1,53 +1,33 @@
 // Package redlock keeps distributed locks on several independent Redis servers, a majority of
-// which must grant each lock: the Redlock algorithm. It relies on the servers' clocks. Where a
-// second holder would corrupt data, have the storage check fencing tokens: those of
-// [Options.Counter], or the stronger ones of etcd or ZooKeeper.
+// which must grant each lock: the Redlock algorithm.
 //
 //	import _ "github.com/interlock-go/lock/redlock"
 //
 //	locker, err := lock.Open(ctx, "redlock://h1,h2,h3")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
 //
-// # How it works
+// To use your own go-redis clients, call [New].
 //
-// A request goes to all servers at once, and needs a majority of all configured servers. Each
-// request has a number, which the servers store with the lock. What a failed request won is
-// freed in the background by that number, which never frees what a later request took.
+// Redlock relies on the servers' clocks. A lock can have two holders if they jump, or if Lockers
+// differ in [Options.MaxTTL]. If that would corrupt data, set fencing=counter and have your storage
+// check the tokens, or use etcd or ZooKeeper.
 //
-// A server that may have lost locks has no vote for MaxTTL: one that was restarted, unless it
-// syncs every write; one that was flushed or promoted; and one whose clock jumped against the
-// others. So no lock is granted for MaxTTL after all servers have lost power, nor after their
-// first start, unless Quarantine is Off. That time counts from when a Locker finds it out, and an
-// open Locker looks every few seconds. See docs/backends/redlock.md.
+// New servers grant no lock for the first MaxTTL, which is one minute by default: see [Quarantine].
 //
-// # How it waits
+// # URL
 //
-// Each server has a queue. A release reserves the lock for half a second for the first writer, or
-// for the readers before it, and wakes them. They then ask for the lock as any caller does. Each
-// waiter also polls once a second.
+//	redlock://user:password@h1:6379,h2,h3/0    the default port is 6379
+//	redlocks://…                               the same over TLS
 //
-// # What breaks it
+// The fields of [Options] name their URL parameters. For TLS, ca, cert and key name PEM files. The
+// parameters of [lock.Open] apply too. The TTL can be from 100 ms to MaxTTL.
 //
-//   - A holder that is paused for longer than its TTL, unless the storage checks tokens.
-//   - Clocks that jump on a majority of the servers within one TTL, or a clock that jumps on
-//     one server and is corrected before another Locker sees it.
-//   - Lockers with different MaxTTLs, when a server restarts.
-//
-// # URL and options
-//
-//	redlock://user:password@h1:6379,h2:6379,h3:6379/0
-//	redlocks://…                                        the same over TLS
-//
-//	fencing=none|counter   fencing tokens: see Options.Counter
-//	node_timeout=1s        timeout for one server: see Options.NodeTimeout
-//	max_ttl=1m             the maximum TTL; all Lockers must have the same
-//	quarantine=on|off      off: new and restarted servers vote at once
-//	prefix=interlock:      the start of each key and channel
-//	raw_keys=false         true: the keys of redsync; see Options.RawKeys
-//	eviction=refuse|allow  whether to accept servers that may evict locks
-//	pool_size=8            connections for each server
-//	ca= cert= key=         PEM files, for redlocks
-//
-// The parameters of go-redis and those of every Locker apply too: see [lock.Open].
+// The manual has all parameters, the servers' settings and rights, maintenance and troubleshooting:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/redlock.md
 package redlock
 
 import (
@@ -68,21 +48,24 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// Options are the settings of a Locker. The zero value is ready.
+// Options are the settings for [New]. The zero value is ready to use.
 type Options struct {
 	// Prefix is the start of each key and channel; "interlock:" if empty, unless RawKeys is set.
+	// Lockers exclude each other only under the same Prefix. In a URL: prefix.
 	Prefix string
 
 	// NodeTimeout is how long a server may take to answer a request for a lock. The time to
 	// connect does not count. If it is 0, a request waits 1 s for a majority, and then at most
-	// 50 ms for the other servers.
+	// 50 ms for the other servers. In a URL: node_timeout.
 	NodeTimeout time.Duration
 
 	// MaxTTL is the longest time to live that is accepted, and how long a server has no
 	// vote after a restart; 1 min if 0. All Lockers on the servers must have the same.
+	// In a URL: max_ttl.
 	MaxTTL time.Duration
 
-	// Quarantine says whether a new or restarted server has a vote.
+	// Quarantine says whether a new or restarted server must wait for MaxTTL before it
+	// votes; On by default. In a URL: quarantine=on or quarantine=off.
 	Quarantine Quarantine
 
 	// Logger gets warnings about servers that do not vote, or do not answer, when the
@@ -90,22 +73,26 @@ type Options struct {
 	Logger *slog.Logger
 
 	// AllowEviction accepts servers that may evict locks when their memory is full.
+	// In a URL: eviction=allow.
 	AllowEviction bool
 
 	// Counter gives each exclusive lock a fencing token of the level [lock.FencingVolatile], at
-	// the cost of a second round trip.
+	// the cost of a second round trip. In a URL: fencing=counter.
 	Counter bool
 
 	// RawKeys makes a lock's key exactly Prefix and its name, so that Interlock and redsync
 	// exclude each other. Waiters then poll. All Lockers on the servers must have the same value.
+	// In a URL: raw_keys.
 	RawKeys bool
 }
 
-// Quarantine says whether a server that may have forgotten locks has a vote.
+// Quarantine says whether a server that may have forgotten locks has a vote. That is a server
+// that is new, was flushed or promoted, or was restarted without appendfsync always. Its
+// quarantine begins when a Locker first notices this.
 type Quarantine uint8
 
-// With On, such a server has no vote for MaxTTL. With Off, it votes at once: use that for
-// the first start of all servers, when no lock can be forgotten.
+// With On, such a server has no vote for MaxTTL. With Off, it votes at once: use that in
+// tests, or for servers that never held a lock. Otherwise Off allows two holders after a restart.
 const (
 	On Quarantine = iota
 	Off

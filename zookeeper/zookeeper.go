@@ -1,60 +1,36 @@
-// Package zookeeper keeps locks in ZooKeeper 3.5 or newer, over github.com/go-zookeeper/zk,
-// on one server or an ensemble. Its fencing tokens have the strongest level:
+// Package zookeeper keeps distributed locks in ZooKeeper 3.5 or newer. With three or more servers,
+// locks survive the loss of a minority. Fencing tokens have the strongest level,
 // [lock.FencingConsensus].
 //
 //	import _ "github.com/interlock-go/lock/zookeeper"
 //
 //	locker, err := lock.Open(ctx, "zookeeper://h1:2181,h2:2181,h3:2181")
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close()
+//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
 //
-// # How it works
+// To connect without a URL, call [New].
 //
-// Each name has a node, and each acquisition an ephemeral child of that. The child that was
-// created first holds the lock. Taking a free lock is one round trip. The token is the zxid
-// that created the child. A Locker has a session for each TTL in use, with the TTL as its
-// timeout. docs/backends/zookeeper.md says more.
+// A lock can have two holders if the servers' tickTime is longer than [Options.Tick], which is 2 s
+// by default. It also can after the servers' files are restored or removed, and tokens then go
+// backwards. Set token_base to the highest token in your storage before you go on.
 //
-// # How it waits
+// # URL
 //
-// A waiter watches the child before its own. So a release wakes only one waiter, in the
-// order in which they came. A waiter that has died or was stopped delays those behind it by
-// about 2 s.
+//	zookeeper://user:password@h1:2181,h2,h3/prefix    the default port is 2181
+//	zk://…                                            the same
+//	zookeepers://…                                    the same over TLS
 //
-// # What breaks it
+// The user needs all permissions on the prefix, or permission to create it. The fields of [Options]
+// name their URL parameters. The parameters of [lock.Open] apply too.
 //
-// A lock can have two holders, and tokens can go backwards, if ZooKeeper loses recent
-// data: after its files were restored or removed. Then raise token_base above the highest
-// token that the storage has seen.
+// The TTL can be from six times Tick to the servers' maxSessionTimeout: 12 s to 40 s by default. It
+// cannot change while a lock is held. A Locker can use at most four different TTLs at a time.
 //
-// The servers' tickTime must not be longer than the option Tick says. The
-// servers' wall clocks do not matter.
-//
-// If somebody deletes a holder's node, the next in the queue gets the lock. The holder
-// learns of that from its next renewal, within a third of the TTL.
-//
-// # URL and options
-//
-//	zookeeper://user:password@h1:2181,h2:2181/prefix    port 2181 if none is named
-//	zookeepers://…                                      the same over TLS
-//	zk://…                                              short for zookeeper://
-//
-//	prefix=team/app   instead of the path
-//	tick=2s           the servers' tickTime, or longer
-//	acl=              open or creator: who may access the nodes; by default they take the prefix's ACL
-//	ca= cert= key=    PEM files, for zookeepers
-//
-// and those of every Locker: see [lock.Open]. The default prefix is /interlock; it is
-// created if it does not exist. The TTL is from 6 ticks to the servers'
-// maxSessionTimeout, by default from 12 s to 40 s, and cannot be changed while a lock is
-// held. A Locker can use at most four different TTLs at a time.
-//
-// Without a URL, call [New]. It makes its own connections, and does not accept a zk.Conn:
-// that reports its session's timeout and end only to the code that created it, and loses
-// locks for reasons other than the servers'.
-//
-// # Rights
-//
-// A user is authenticated by digest. It needs all permissions on the prefix's node, or
-// permission to create it.
+// The manual has the servers' settings, maintenance and troubleshooting:
+// https://github.com/interlock-go/lock/blob/main/docs/backends/zookeeper.md
 package zookeeper
 
 import (
@@ -73,26 +49,27 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
 
-// Options are the settings of the store.
+// Options are the settings for [New]. The zero value is ready to use.
 type Options struct {
 	// Prefix is the path above all nodes; "/interlock" if empty. Letters,
 	// digits and -_.:@+=, and slashes, at most 128 bytes. Lockers exclude each
-	// other only under the same Prefix.
+	// other only under the same Prefix. In a URL: the path, or the parameter prefix.
 	Prefix string
 
 	// Tick is the servers' tickTime, or more; 2 s if it is 0. If it is less than the
-	// servers', a lock can have two holders.
+	// servers', a lock can have two holders. In a URL: tick.
 	Tick time.Duration
 
-	// User and Password are for the digest scheme.
+	// User and Password are the login for the digest scheme. SASL is not supported.
 	User, Password string
 
 	// ACL is the access list of the nodes. If it is nil, they take that of the prefix. A
 	// prefix that does not exist is then created for User alone, or for everybody if there
-	// is no User.
+	// is no User. In a URL: acl=open for everybody, or acl=creator for User alone.
 	ACL []zk.ACL
 
-	// TLS, if not nil, is used for every connection.
+	// TLS, if not nil, is used for every connection. In a URL: the scheme zookeepers, with
+	// PEM files in ca, cert and key.
 	TLS *tls.Config
 }
 
@@ -134,6 +111,9 @@ func (o *Options) check() error {
 
 // New returns a Locker on the servers, "host:port" each. Within ctx it asks them for
 // the bounds of a session's timeout, and creates the prefix's node.
+//
+// The Locker makes its own connections. It cannot use a zk.Conn, which reports its session's
+// timeout and end only to the code that created it.
 //
 // No server and bad Options are [lock.ErrInvalid]; servers that do not answer are
 // [lock.ErrUnavailable].
