@@ -7,7 +7,9 @@
 //		return err
 //	}
 //	defer locker.Close()
-//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
 // [Store.Break] takes a lock away, to test how your code reacts.
 //

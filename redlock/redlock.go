@@ -8,7 +8,9 @@
 //		return err
 //	}
 //	defer locker.Close()
-//	return locker.Do(ctx, "report", build) // calls build while it holds the lock
+//	return lock.Do(ctx, locker, "report", func(ctx context.Context, _ *lock.Handle) error {
+//		return build(ctx) // ctx ends if the lock is lost
+//	})
 //
 // To use your own go-redis clients, call [New].
 //

@@ -19,6 +19,9 @@ import (
 //
 // A writer that fails is queued on so many servers that the rest are no majority. Those servers
 // refuse readers that arrive after it, so it does not starve.
+//
+// A semaphore consists of numbered locks, because majorities cannot count holders: five servers
+// with two slots each could admit three.
 
 // readerFlag precedes a reader's entry in the reply to a refused request.
 const readerFlag = "* "
