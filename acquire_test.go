@@ -595,7 +595,7 @@ func TestTrySharesATimeout(t *testing.T) {
 }
 
 func TestAcquireWithAnEndedCtx(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(bounded(t))
 	cancel()
 	l, err := New(newFake())
 	if err != nil {

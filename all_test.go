@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/memory"
 )
 
@@ -172,11 +173,11 @@ func TestAllRefuses(t *testing.T) {
 		"no names":           nil,
 		"empty name":         {"a", ""},
 	} {
-		if _, err := lock.All(t.Context(), l, names); !errors.Is(err, lock.ErrInvalid) || !strings.Contains(err.Error(), says) {
+		if _, err := lock.All(expect.Context(t), l, names); !errors.Is(err, lock.ErrInvalid) || !strings.Contains(err.Error(), says) {
 			t.Errorf("All of %q: %v, want %s", names, err, says)
 		}
 	}
-	if _, err := lock.All(t.Context(), l, []string{"a"}, lock.TTL(1)); !errors.Is(err, lock.ErrInvalid) {
+	if _, err := lock.All(expect.Context(t), l, []string{"a"}, lock.TTL(1)); !errors.Is(err, lock.ErrInvalid) {
 		t.Errorf("a bad TTL: %v", err)
 	}
 	var none lock.Handles
@@ -252,7 +253,7 @@ func TestAllGivesBackWhatIsLost(t *testing.T) {
 	for range 300 {
 		s := memory.NewStore()
 		l := inMemory(t, s)
-		b, err := l.Acquire(t.Context(), "b")
+		b, err := l.Acquire(expect.Context(t), "b")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -262,7 +263,7 @@ func TestAllGivesBackWhatIsLost(t *testing.T) {
 			}
 			_ = b.Release(context.Background())
 		}()
-		hs, err := lock.All(t.Context(), l, []string{"a", "b"}, lock.MinHold(time.Millisecond))
+		hs, err := lock.All(expect.Context(t), l, []string{"a", "b"}, lock.MinHold(time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}

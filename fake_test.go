@@ -183,6 +183,13 @@ func on(t *testing.T, s driver.Store, opts ...SetupOption) (Locker, func(time.Du
 	}
 }
 
+// bounded is expect.Context, which this package cannot import.
+func bounded(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
 func must(t *testing.T, l Locker, opts ...Option) *Handle {
 	t.Helper()
 	h, err := l.Acquire(t.Context(), "n", opts...)

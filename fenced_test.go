@@ -34,7 +34,7 @@ func TestFenced(t *testing.T) {
 	// The caller's slice has room for one more: it must not be written to.
 	opts := make([]Option, 1, 2)
 	opts[0] = Owner("me")
-	h, err := fenced.Acquire(t.Context(), "a", opts...)
+	h, err := fenced.Acquire(bounded(t), "a", opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestFencedReleasesOnPanicAndGoexit(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		fenced.Do(t.Context(), "a", func(context.Context, *FencedHandle) error { runtime.Goexit(); return nil })
+		fenced.Do(bounded(t), "a", func(context.Context, *FencedHandle) error { runtime.Goexit(); return nil })
 	}()
 	<-done
 	func() {
@@ -115,7 +115,7 @@ func TestFencedReleasesOnPanicAndGoexit(t *testing.T) {
 				t.Error("the panic did not pass")
 			}
 		}()
-		fenced.Do(t.Context(), "a", func(context.Context, *FencedHandle) error { panic("oops") })
+		fenced.Do(bounded(t), "a", func(context.Context, *FencedHandle) error { panic("oops") })
 	}()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -168,7 +168,7 @@ func TestFencedRefuses(t *testing.T) {
 func TestFencedMadeByHand(t *testing.T) {
 	fn := func(context.Context, *FencedHandle) error { t.Error("called"); return nil }
 	for what, f := range map[string]*FencedLocker{"nil": nil, "zero": {}} {
-		if h, err := f.Acquire(t.Context(), "a"); h != nil || !errors.Is(err, ErrInvalid) {
+		if h, err := f.Acquire(bounded(t), "a"); h != nil || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: Acquire: %v, %v", what, h, err)
 		}
 		if h, err := f.TryAcquire(t.Context(), "a"); h != nil || !errors.Is(err, ErrInvalid) {
@@ -265,13 +265,13 @@ func TestFencedWithoutToken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h, err := fenced.Acquire(t.Context(), "a"); h != nil || !errors.Is(err, ErrNoToken) || !strings.Contains(err.Error(), `acquire "a"`) {
+	if h, err := fenced.Acquire(bounded(t), "a"); h != nil || !errors.Is(err, ErrNoToken) || !strings.Contains(err.Error(), `acquire "a"`) {
 		t.Errorf("Acquire: %v, %v", h, err)
 	}
 	if h, err := fenced.TryAcquire(t.Context(), "a"); h != nil || !errors.Is(err, ErrNoToken) {
 		t.Errorf("TryAcquire: %v, %v", h, err)
 	}
-	err = fenced.Do(t.Context(), "a", func(context.Context, *FencedHandle) error { t.Error("called"); return nil })
+	err = fenced.Do(bounded(t), "a", func(context.Context, *FencedHandle) error { t.Error("called"); return nil })
 	if !errors.Is(err, ErrNoToken) {
 		t.Errorf("Do: %v", err)
 	}

@@ -345,12 +345,13 @@ func TestMaxHoldForEver(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	other, err := l.Acquire(t.Context(), "other", TTL(time.Second))
+	other, err := l.Acquire(bounded(t), "other", TTL(time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx := other.Context()
-	must(t, l, TTL(time.Second), MaxHold(math.MaxInt64))
+	_, err = l.Acquire(bounded(t), "n", TTL(time.Second), MaxHold(math.MaxInt64))
+	wantErr(t, "Acquire", err)
 	time.Sleep(3 * time.Second)
 	if _, renewals, _ := f.counts(); renewals == 0 {
 		t.Errorf("no renewal in 3 TTLs; the Context of the other lock: %v", ctx.Err())

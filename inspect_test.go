@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/memory"
 )
 
@@ -36,7 +37,7 @@ func TestInspectFindsTheStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -58,7 +58,7 @@ func TestOpen(t *testing.T) {
 	if got.User != "u" || got.Path != "a" || got.Hosts[0] != "h:1" {
 		t.Errorf("the Opener got %v", got)
 	}
-	h, err := l.Acquire(t.Context(), "name")
+	h, err := l.Acquire(bounded(t), "name")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestOpen(t *testing.T) {
 	if !h.noRenew {
 		t.Error("renew=false was not heeded")
 	}
-	h2, err := l.Acquire(t.Context(), "another", TTL(8*time.Second))
+	h2, err := l.Acquire(bounded(t), "another", TTL(8*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestOpenCallersOptionsWin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	h, err := l.Acquire(t.Context(), "name")
+	h, err := l.Acquire(bounded(t), "name")
 	if err != nil {
 		t.Fatal(err)
 	}

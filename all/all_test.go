@@ -9,6 +9,7 @@ import (
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // backends are the URLs of one store of each kind, and the fencing that each
@@ -49,7 +50,7 @@ func TestCorrectnessNeedsTokens(t *testing.T) {
 				t.Errorf("Fenced at %v on %s, which has %v: %v", level, g.Backend, g.Fencing, err)
 			}
 			if err == nil {
-				h, err := f.Acquire(t.Context(), "n")
+				h, err := f.Acquire(expect.Context(t), "n")
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -10,6 +10,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/migrate"
 
 	_ "github.com/interlock-go/lock/etcd"
@@ -211,7 +212,7 @@ func TestMoveUnderLoad_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = done() }()
-	h, err := l.Acquire(t.Context(), "sku", lock.WithToken())
+	h, err := l.Acquire(expect.Context(t), "sku", lock.WithToken())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/memory"
 )
 
@@ -101,7 +102,7 @@ func TestConfigOpen(t *testing.T) {
 	if mails, err := set.Locker("mails"); err != nil || mails != reports {
 		t.Errorf("equal URLs: %v, %v, want the same Locker", mails, err)
 	}
-	if err := lock.Do(t.Context(), reports, "a", func(context.Context, *lock.Handle) error { return nil }); err != nil {
+	if err := lock.Do(expect.Context(t), reports, "a", func(context.Context, *lock.Handle) error { return nil }); err != nil {
 		t.Error(err)
 	}
 	for _, name := range []string{"inventory", "orders"} {
@@ -109,7 +110,7 @@ func TestConfigOpen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = fenced.Do(t.Context(), "a", func(_ context.Context, h *lock.FencedHandle) error {
+		err = fenced.Do(expect.Context(t), "a", func(_ context.Context, h *lock.FencedHandle) error {
 			if h.Token() == 0 {
 				t.Errorf("%s: no token", name)
 			}

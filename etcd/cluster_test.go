@@ -27,7 +27,7 @@ func TestQuorumLost_Long(t *testing.T) {
 	e := cluster(t)
 	l := lockerOn(t, clientOf(t, e.Addrs()[:1]))
 	const ttl = 6 * time.Second
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	waiter := acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs()[:1])), "n", lock.TTL(ttl))
 	within(t, 30*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, clientOf(t, e.Addrs()[:1]), "interlock/n~")) == 2 })
@@ -50,7 +50,7 @@ func TestQuorumLost_Long(t *testing.T) {
 		must(t, m.Resume())
 	}
 	must(t, next(t, "the waiter, once there is a quorum again", waiter).Release(t.Context()))
-	h, err = l.Acquire(t.Context(), "other", lock.TTL(ttl))
+	h, err = l.Acquire(expect.Context(t), "other", lock.TTL(ttl))
 	must(t, err)
 	must(t, h.Release(t.Context()))
 }
@@ -102,7 +102,7 @@ func TestLeasesDoNotPileUp(t *testing.T) {
 	for i := range 20 {
 		wg.Go(func() {
 			for j := range 20 {
-				ctx, cancel := context.WithCancel(t.Context())
+				ctx, cancel := context.WithCancel(expect.Context(t))
 				if j%3 == 0 {
 					cancel() // some time during the call
 				}
@@ -151,9 +151,9 @@ func TestHandOffWakesOne(t *testing.T) {
 	cost := func(waiters int) float64 {
 		l := []lock.Locker{lockerOn(t, clientOf(t, e.Addrs())), lockerOn(t, clientOf(t, e.Addrs()))}
 		name := fmt.Sprintf("n%d", waiters)
-		h, err := l[0].Acquire(t.Context(), name, lock.TTL(time.Minute))
+		h, err := l[0].Acquire(expect.Context(t), name, lock.TTL(time.Minute))
 		must(t, err)
-		ctx, stop := context.WithCancel(t.Context())
+		ctx, stop := context.WithCancel(expect.Context(t))
 		var wg sync.WaitGroup
 		got := make(chan *lock.Handle)
 		for range waiters {

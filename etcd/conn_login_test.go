@@ -14,6 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // loginsAt is how many logins a member has worked on since it was started.
@@ -100,7 +101,7 @@ func TestKeepAliveWithATokenThatOneMemberKnows_Long(t *testing.T) {
 		l, err := lock.Open(t.Context(), "etcd://"+url.UserPassword("app", hard).String()+"@"+strings.Join(e.Addrs(), ",")+"/app")
 		must(t, err)
 		t.Cleanup(func() { must(t, l.Close()) })
-		held[i], err = l.Acquire(t.Context(), "n"+strconv.Itoa(i), lock.TTL(ttl))
+		held[i], err = l.Acquire(expect.Context(t), "n"+strconv.Itoa(i), lock.TTL(ttl))
 		must(t, err)
 	}
 	must(t, e.Members[0].Restart())

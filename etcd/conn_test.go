@@ -20,6 +20,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func openURL(t *testing.T, url string) lock.Locker {
@@ -191,7 +192,7 @@ func TestStreamsNeedNoLogin(t *testing.T) {
 	h := acquire(t, l, "n")
 	proxy.Cut()
 	must(t, h.Confirm(t.Context()))
-	if _, err := l.Acquire(t.Context(), "n", lock.MaxWait(time.Second)); err == nil { // opens a watch
+	if _, err := l.Acquire(expect.Context(t), "n", lock.MaxWait(time.Second)); err == nil { // opens a watch
 		t.Fatal("two holders")
 	}
 	if n := loginsAt(t, e); n != 1 {

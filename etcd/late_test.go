@@ -48,7 +48,7 @@ func TestLateCopyOfALease(t *testing.T) {
 	must(t, err)
 	grant.Store(true)
 	take.Store(true)
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(20*time.Second))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(20*time.Second))
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	must(t, l.Close())
@@ -141,7 +141,7 @@ func TestNoSpaceAfterTheDeed(t *testing.T) {
 	}
 	expect.Free(t, taken)
 	l := lockerOn(t, c)
-	other, err := l.Acquire(t.Context(), "keeps the lease alive")
+	other, err := l.Acquire(expect.Context(t), "keeps the lease alive")
 	must(t, err)
 	full.Store(true)
 	if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrUnavailable) {
@@ -206,7 +206,7 @@ func TestLeaseUnknownToADeposedLeader_Long(t *testing.T) {
 		}}
 	}))
 	l := lockerOn(t, c)
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(8*time.Second))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(8*time.Second))
 	must(t, err)
 	wakes.Store(true)
 	within(t, 20*time.Second, "a renewal", func() bool { return !wakes.Load() })
@@ -274,7 +274,7 @@ func TestKeepAliveThatRenewsNothing(t *testing.T) {
 		s, err := next(ctx, desc, cc, method, opts...)
 		return aged{s}, err
 	}))
-	h, err := lockerOn(t, c).Acquire(t.Context(), "n", lock.TTL(3*time.Second))
+	h, err := lockerOn(t, c).Acquire(expect.Context(t), "n", lock.TTL(3*time.Second))
 	must(t, err)
 	select {
 	case <-h.Context().Done():

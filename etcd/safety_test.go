@@ -129,7 +129,7 @@ func TestWaitersKeyDeleted(t *testing.T) {
 	e := own(t)
 	c := clientOf(t, e.Addrs())
 	l := lockerOn(t, c)
-	a, err := l.Acquire(t.Context(), "n")
+	a, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	var watched atomic.Pointer[string] // by the last waiter
 	last := clientOf(t, e.Addrs(), streams(func(s grpc.ClientStream) grpc.ClientStream {
@@ -296,11 +296,11 @@ func TestWaiterLosesItsRights(t *testing.T) {
 		return next(ctx, method, req, reply, cc, opts...)
 	}))
 	l, other := lockerOn(t, c), lockerOn(t, admin)
-	h, err := other.Acquire(t.Context(), "n")
+	h, err := other.Acquire(expect.Context(t), "n")
 	must(t, err)
 	refused := make(chan error, 1)
 	go func() {
-		_, err := l.Acquire(t.Context(), "n")
+		_, err := l.Acquire(expect.Context(t), "n")
 		refused <- err
 	}()
 	within(t, 30*time.Second, "one waits", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == 2 })
@@ -336,7 +336,7 @@ func TestReleasedWhileTheWatchIsOpened(t *testing.T) {
 		}}
 	}))
 	for range 5 {
-		h, err := lockerOn(t, admin).Acquire(t.Context(), "n", lock.TTL(time.Minute))
+		h, err := lockerOn(t, admin).Acquire(expect.Context(t), "n", lock.TTL(time.Minute))
 		must(t, err)
 		holder.Store(h)
 		waiter := next(t, "the lock that was freed while the watch was opened (no later event tells of it)",

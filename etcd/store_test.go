@@ -66,7 +66,7 @@ func TestManyClaimsInOneCall(t *testing.T) {
 func TestNoRenewLastsForATTL(t *testing.T) {
 	t.Parallel()
 	l := lockerOn(t, clientOf(t, own(t).Addrs()))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	const ttl = 12 * time.Second
 	waiter := acquireInBackground(t, l, "n", lock.TTL(ttl), lock.NoRenew())

@@ -61,7 +61,7 @@ func TestRenewalWithAFrozenMember_Long(t *testing.T) {
 	e := cluster(t)
 	for _, ttl := range []time.Duration{12 * time.Second, time.Hour} {
 		var at atomic.Pointer[string]
-		h, err := lockerOn(t, clientOf(t, e.Addrs(), streamAt("LeaseKeepAlive", &at))).Acquire(t.Context(), "n", lock.TTL(ttl))
+		h, err := lockerOn(t, clientOf(t, e.Addrs(), streamAt("LeaseKeepAlive", &at))).Acquire(expect.Context(t), "n", lock.TTL(ttl))
 		must(t, err)
 		must(t, h.Extend(t.Context(), ttl))
 		thaw := freeze(t, e, *at.Load())
@@ -82,7 +82,7 @@ func TestWatchOnAFrozenMember(t *testing.T) {
 	var at atomic.Pointer[string]
 	holder := lockerOn(t, clientOf(t, e.Addrs()))
 	const ttl = time.Minute
-	h, err := holder.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := holder.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	waiter := acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs(), streamAt("Watch", &at))), "n", lock.TTL(ttl))
 	within(t, 30*time.Second, "the waiter watches", func() bool { return at.Load() != nil })
@@ -100,7 +100,7 @@ func TestHandOversWithAFrozenMember_Long(t *testing.T) {
 	l := []lock.Locker{lockerOn(t, clientOf(t, e.Addrs())), lockerOn(t, clientOf(t, e.Addrs()))}
 	for _, l := range l { // each has its connections
 		for range 3 {
-			h, err := l.Acquire(t.Context(), "n")
+			h, err := l.Acquire(expect.Context(t), "n")
 			must(t, err)
 			must(t, h.Release(t.Context()))
 		}
@@ -112,7 +112,7 @@ func TestHandOversWithAFrozenMember_Long(t *testing.T) {
 			break
 		}
 	}
-	h, err := l[0].Acquire(t.Context(), "n")
+	h, err := l[0].Acquire(expect.Context(t), "n")
 	must(t, err)
 	const handOvers = 20
 	var slow int // those that an unanswered request held up until it was given up
@@ -147,9 +147,9 @@ func TestDeadWaiters(t *testing.T) {
 	e := own(t)
 	admin := clientOf(t, e.Addrs())
 	const ttl = 25 * time.Second
-	h, err := lockerOn(t, admin).Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := lockerOn(t, admin).Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(expect.Context(t))
 	defer cancel()
 	const dead = 4
 	var proxies []*faultproxy.Proxy
@@ -210,7 +210,7 @@ func TestForeignKeys(t *testing.T) {
 			foreign()
 			must(t, h.Release(t.Context()))
 			must(t, next(t, "the waiter, among foreign keys", waiter).Release(t.Context()))
-			h, err = l[0].Acquire(t.Context(), name, lock.TTL(ttl))
+			h, err = l[0].Acquire(expect.Context(t), name, lock.TTL(ttl))
 			must(t, err)
 			must(t, h.Release(t.Context()))
 			if left := keysUnder(t, admin, "interlock/"+name+"~"); len(left) != 3*4 {
@@ -227,7 +227,7 @@ func TestListUnderTwoPrefixes(t *testing.T) {
 	below, err := New(t.Context(), c, Options{Prefix: "interlock/app"})
 	must(t, err)
 	defer below.Close()
-	_, err = below.Acquire(t.Context(), "n")
+	_, err = below.Acquire(expect.Context(t), "n")
 	must(t, err)
 	for e, err := range lock.List(t.Context(), lockerOn(t, c), "") {
 		t.Errorf("nobody has a lock under interlock/, but List has %v, %v", e, err)
@@ -250,7 +250,7 @@ func TestDistantServers_Long(t *testing.T) {
 			must(t, err)
 			t.Cleanup(func() { must(t, l.Close()) })
 			name := c.roundTrip.String()
-			h, err := l.Acquire(t.Context(), name, lock.TTL(c.ttl))
+			h, err := l.Acquire(expect.Context(t), name, lock.TTL(c.ttl))
 			must(t, err)
 			waiter := acquireInBackground(t, lockerOn(t, clientOf(t, e.Addrs())), name, lock.TTL(c.ttl))
 			select {
@@ -282,10 +282,10 @@ func TestLateCopyOfAGrantedAcquire(t *testing.T) {
 	}))
 	l := lockerOn(t, c)
 	const ttl = 20 * time.Second
-	other, err := l.Acquire(t.Context(), "keeps the lease alive", lock.TTL(ttl))
+	other, err := l.Acquire(expect.Context(t), "keeps the lease alive", lock.TTL(ttl))
 	must(t, err)
 	hold.Store(true)
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	must(t, (<-late)())
@@ -319,7 +319,7 @@ func TestBrokenBeforeTheAnswer(t *testing.T) {
 	}))
 	l := lockerOn(t, c)
 	first.Store(true)
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	held, err := lock.Inspect(t.Context(), admin, "n")
 	must(t, err)
@@ -392,9 +392,9 @@ func TestSilentConnection_Long(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, l.Close()) })
 	const ttl = 11 * time.Second // less than the client's pings need
-	h, err := l.Acquire(t.Context(), "held", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "held", lock.TTL(ttl))
 	must(t, err)
-	other, err := lockerOn(t, clientOf(t, e.Addrs())).Acquire(t.Context(), "n", lock.TTL(time.Minute))
+	other, err := lockerOn(t, clientOf(t, e.Addrs())).Acquire(expect.Context(t), "n", lock.TTL(time.Minute))
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n", lock.TTL(ttl))
 	within(t, 30*time.Second, "the waiter waits", func() bool { return len(keysUnder(t, clientOf(t, e.Addrs()), "interlock/n~")) == 2 })

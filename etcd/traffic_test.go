@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // traffic counts what a client asks its servers, by method.
@@ -91,7 +92,7 @@ func TestLoginsDoNotGrowWithUse(t *testing.T) {
 	l := appLocker(t, asApp(t, e, calls.options()...))
 	other := appLocker(t, asApp(t, e))
 	const ttl = 10 * time.Second
-	h, err := l.Acquire(t.Context(), "held", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "held", lock.TTL(ttl))
 	must(t, err)
 	root := asRoot(t, e)
 	const times = 10
@@ -99,7 +100,7 @@ func TestLoginsDoNotGrowWithUse(t *testing.T) {
 		must(t, h.Extend(t.Context(), ttl))
 	}
 	for range times {
-		first, err := other.Acquire(t.Context(), "handed-over", lock.TTL(ttl))
+		first, err := other.Acquire(expect.Context(t), "handed-over", lock.TTL(ttl))
 		must(t, err)
 		waiter := acquireInBackground(t, l, "handed-over", lock.TTL(ttl))
 		within(t, 30*time.Second, "the waiter waits", func() bool { return calls.of("Watch") > 0 && len(keysUnder(t, root, "app/handed-over~")) > 1 })
@@ -127,7 +128,7 @@ func TestLocksOutliveSlowLogins_Long(t *testing.T) {
 	}))
 	busy.Store(true)
 	const ttl = 4 * time.Second
-	h, err := appLocker(t, c).Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := appLocker(t, c).Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	select {
 	case <-h.Context().Done():
@@ -157,7 +158,7 @@ func TestWaiterIsQuietWhenItsTokenExpired_Long(t *testing.T) {
 	var held []*lock.Handle
 	var waiters []<-chan *lock.Handle
 	for _, name := range []string{"a", "b"} {
-		h, err := other.Acquire(t.Context(), name, lock.TTL(ttl))
+		h, err := other.Acquire(expect.Context(t), name, lock.TTL(ttl))
 		must(t, err)
 		held = append(held, h)
 		waiters = append(waiters, acquireInBackground(t, l, name, lock.TTL(ttl)))
@@ -192,7 +193,7 @@ func TestBusyServersAreAskedOnce(t *testing.T) {
 	}))
 	l := lockerOn(t, c)
 	for range 20 { // answers are quick, as a rule
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		must(t, h.Release(t.Context()))
 	}
@@ -201,7 +202,7 @@ func TestBusyServersAreAskedOnce(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range locks {
 		wg.Go(func() {
-			h, err := l.Acquire(t.Context(), fmt.Sprint(i))
+			h, err := l.Acquire(expect.Context(t), fmt.Sprint(i))
 			if err != nil {
 				t.Error(err)
 				return

@@ -12,6 +12,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 const hard = "p%3A/s @:é#?"
@@ -52,7 +53,7 @@ func TestUsers(t *testing.T) {
 	good := "etcd://app:" + escaped + "@" + e.Members[0].Addr() + "/app"
 	l, err := lock.Open(t.Context(), good)
 	must(t, err)
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Extend(t.Context(), h.TTL()))
 	must(t, h.Release(t.Context()))
@@ -81,14 +82,14 @@ func TestAuthTokenExpires_Long(t *testing.T) {
 	l, err := New(t.Context(), c, Options{Prefix: "app"})
 	must(t, err)
 	t.Cleanup(func() { must(t, l.Close()) })
-	h, err := l.Acquire(t.Context(), "held", lock.TTL(6*time.Second))
+	h, err := l.Acquire(expect.Context(t), "held", lock.TTL(6*time.Second))
 	must(t, err)
 	waiter := acquireInBackground(t, l, "held", lock.TTL(6*time.Second))
 	time.Sleep(8 * time.Second) // several lives of the token, and more than a TTL
 	if err := h.Err(); err != nil {
 		t.Errorf("the lock was lost: %v", err)
 	}
-	other, err := l.Acquire(t.Context(), "other")
+	other, err := l.Acquire(expect.Context(t), "other")
 	must(t, err)
 	must(t, other.Release(t.Context()))
 	must(t, h.Release(t.Context()))

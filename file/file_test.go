@@ -469,7 +469,7 @@ func TestLateWorkFreesItsLock(t *testing.T) {
 	}
 	started, end, did := make(chan bool), make(chan bool), make(chan error)
 	go func() {
-		did <- lock.Do(t.Context(), l, "n", func(context.Context, *lock.Handle) error { close(started); <-end; return nil })
+		did <- lock.Do(expect.Context(t), l, "n", func(context.Context, *lock.Handle) error { close(started); <-end; return nil })
 	}()
 	<-started
 	_ = l.Close() // gives up after 5 s

@@ -250,7 +250,7 @@ func mix(s *store) error {
 		if rand.N(4) == 0 {
 			said, opts = "wrote", nil
 		}
-		h, err := l.Acquire(context.Background(), "a", opts...)
+		h, err := l.Acquire(context.Background(), "a", opts...) // no deadline: the test kills this process
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/lockotel"
 	"github.com/interlock-go/lock/locktest"
 )
@@ -60,7 +61,7 @@ func TestMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	locks := locktest.New(t, observe, lock.TTL(time.Second))
-	ctx := t.Context()
+	ctx := expect.Context(t)
 	take := func(name string) *lock.Handle {
 		h, err := locks.Acquire(ctx, name)
 		if err != nil {

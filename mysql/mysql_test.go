@@ -65,7 +65,7 @@ func openLocker(t *testing.T, addr string) lock.Locker {
 
 func acquire(t *testing.T, l lock.Locker, opts ...lock.Option) *lock.Handle {
 	t.Helper()
-	h, err := l.Acquire(t.Context(), t.Name(), opts...)
+	h, err := l.Acquire(expect.Context(t), t.Name(), opts...)
 	must(t, err)
 	return h
 }
@@ -180,7 +180,7 @@ func silentConnection(t *testing.T, server *testserver.MariaDB) {
 	must(t, err)
 	defer p.Close()
 	l, ttl := openLocker(t, p.Addr()), lock.TTL(time.Minute)
-	other, err := l.Acquire(t.Context(), "other", ttl)
+	other, err := l.Acquire(expect.Context(t), "other", ttl)
 	must(t, err)
 	deliver := p.Overtake()
 	began := time.Now()

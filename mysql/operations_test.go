@@ -169,7 +169,7 @@ func fairTurns(t *testing.T, server *testserver.MariaDB) {
 		for range 2 {
 			all.Go(func() {
 				for more := true; more; {
-					h, err := l.Acquire(t.Context(), t.Name(), lock.MaxWait(time.Minute))
+					h, err := l.Acquire(expect.Context(t), t.Name(), lock.MaxWait(time.Minute))
 					if err != nil {
 						t.Error(err)
 						return
@@ -198,7 +198,7 @@ func reservationsEnd(t *testing.T, server *testserver.MariaDB) {
 	h, l := acquire(t, openLocker(t, server.Addrs()[0])), openLocker(t, server.Addrs()[0])
 	_, err = l.TryAcquire(t.Context(), "keeps the connection open")
 	must(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(expect.Context(t))
 	defer cancel()
 	go l.Acquire(ctx, t.Name())
 	expect.Within(t, 10*time.Second, "the waiter reserves", func() bool { return isReserved(t, admin) })

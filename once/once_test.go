@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/locktest"
 	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/migrate"
@@ -66,9 +67,9 @@ func TestDo_WaiterTakesOverOnlyAfterAFailure(t *testing.T) {
 
 func TestDo_SamePeriodInAnotherZoneOrPrecision(t *testing.T) {
 	l := locktest.New(t)
-	wantErr(t, once.Do(t.Context(), l, "job", monday.Add(999), succeed), nil)
-	wantErr(t, once.Do(t.Context(), l, "job", monday.Add(999).In(time.FixedZone("", 3600)), mustNotRun(t)), nil)
-	wantErr(t, once.Do(t.Context(), l, "job", tuesday, func(ctx context.Context, r once.Run) error {
+	wantErr(t, once.Do(expect.Context(t), l, "job", monday.Add(999), succeed), nil)
+	wantErr(t, once.Do(expect.Context(t), l, "job", monday.Add(999).In(time.FixedZone("", 3600)), mustNotRun(t)), nil)
+	wantErr(t, once.Do(expect.Context(t), l, "job", tuesday, func(ctx context.Context, r once.Run) error {
 		if r.Scheduled != tuesday || r.Previous != monday || r.Token == 0 {
 			t.Errorf("the job got %+v", r)
 		}
@@ -78,8 +79,8 @@ func TestDo_SamePeriodInAnotherZoneOrPrecision(t *testing.T) {
 
 func TestRedo_RecordDoesNotFall(t *testing.T) {
 	l, ran := locktest.New(t), false
-	wantErr(t, once.Do(t.Context(), l, "job", tuesday, succeed), nil)
-	wantErr(t, once.Redo(t.Context(), l, "job", monday, func(context.Context, once.Run) error { ran = true; return nil }), nil)
+	wantErr(t, once.Do(expect.Context(t), l, "job", tuesday, succeed), nil)
+	wantErr(t, once.Redo(expect.Context(t), l, "job", monday, func(context.Context, once.Run) error { ran = true; return nil }), nil)
 	if wantLast(t, l, tuesday); !ran {
 		t.Error("Redo skipped the job")
 	}
@@ -156,13 +157,13 @@ func withoutRecords(t *testing.T) lock.Locker {
 
 func TestDo_RefusesBeforeAnyWork(t *testing.T) {
 	l, job := locktest.New(t), mustNotRun(t)
-	wantErr(t, once.Do(t.Context(), withoutRecords(t), "job", monday, job), lock.ErrUnsupported)
-	wantErr(t, once.Redo(t.Context(), withoutRecords(t), "job", monday, job), lock.ErrUnsupported)
-	wantErr(t, once.Do(t.Context(), l, "job", time.Time{}, job), lock.ErrInvalid)
-	wantErr(t, once.Do(t.Context(), l, "job", time.Unix(monday.UnixMilli(), 0), job), lock.ErrInvalid)
-	wantErr(t, once.Do(t.Context(), l, "", monday, job), lock.ErrInvalid)
-	wantErr(t, once.Do(t.Context(), l, "job", monday, nil), lock.ErrInvalid)
-	wantErr(t, once.Do(t.Context(), nil, "job", monday, job), lock.ErrInvalid)
+	wantErr(t, once.Do(expect.Context(t), withoutRecords(t), "job", monday, job), lock.ErrUnsupported)
+	wantErr(t, once.Redo(expect.Context(t), withoutRecords(t), "job", monday, job), lock.ErrUnsupported)
+	wantErr(t, once.Do(expect.Context(t), l, "job", time.Time{}, job), lock.ErrInvalid)
+	wantErr(t, once.Do(expect.Context(t), l, "job", time.Unix(monday.UnixMilli(), 0), job), lock.ErrInvalid)
+	wantErr(t, once.Do(expect.Context(t), l, "", monday, job), lock.ErrInvalid)
+	wantErr(t, once.Do(expect.Context(t), l, "job", monday, nil), lock.ErrInvalid)
+	wantErr(t, once.Do(expect.Context(t), nil, "job", monday, job), lock.ErrInvalid)
 }
 
 func TestDo_DuringAMigration(t *testing.T) {
@@ -172,9 +173,9 @@ func TestDo_DuringAMigration(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer both.Close()
-	wantErr(t, once.Do(t.Context(), old, "job", monday, succeed), nil)
-	wantErr(t, once.Do(t.Context(), both, "job", monday, mustNotRun(t)), nil)
-	wantErr(t, once.Do(t.Context(), both, "job", tuesday, succeed), nil)
+	wantErr(t, once.Do(expect.Context(t), old, "job", monday, succeed), nil)
+	wantErr(t, once.Do(expect.Context(t), both, "job", monday, mustNotRun(t)), nil)
+	wantErr(t, once.Do(expect.Context(t), both, "job", tuesday, succeed), nil)
 	wantLast(t, old, tuesday)
 	wantLast(t, next, tuesday)
 

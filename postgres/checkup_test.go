@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestCheckupReportsWhatItMayNotRead(t *testing.T) {
@@ -42,7 +43,7 @@ func TestURLWithoutDatabaseWarns(t *testing.T) {
 	for path, want := range map[string]bool{"": true, "/": true, "/postgres": false} {
 		var log lines
 		l := openURL(t, "postgres://postgres@"+s.Addr()+path+"?sslmode=disable", lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))
-		_, err := l.Acquire(t.Context(), t.Name())
+		_, err := l.Acquire(expect.Context(t), t.Name())
 		must(t, err)
 		must(t, l.Close())
 		if strings.Contains(log.String(), "no database") != want {
@@ -55,7 +56,7 @@ func TestBreakEndsMinHold(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	operator := openURL(t, s.URL())
-	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n", lock.MinHold(time.Minute), lock.TTL(6*time.Second))
+	h, err := openURL(t, s.URL()).Acquire(expect.Context(t), "n", lock.MinHold(time.Minute), lock.TTL(6*time.Second))
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	entries, err := lock.Inspect(t.Context(), operator, "n")

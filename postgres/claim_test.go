@@ -196,7 +196,7 @@ func TestBrokenHolderLearnsFirst(t *testing.T) {
 		first = freedFirst(database, uint32(key>>32), uint32(key), 1)
 	}
 	for round := range 6 {
-		h, err := l.Acquire(t.Context(), name)
+		h, err := l.Acquire(expect.Context(t), name)
 		must(t, err)
 		waiter := acquireInBackground(t, other, name)
 		seesHolder(t, admin, name)
@@ -238,7 +238,7 @@ func TestHolderLearnsWhatNobodyTells(t *testing.T) {
 	p, url := via(t, s)
 	admin, l, other := poolOf(t, s.URL()), lockerOn(t, url, Options{}), lockerOn(t, s.URL(), Options{})
 	for round := range 4 {
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		waiter := acquireInBackground(t, other, "n", lock.TTL(time.Second))
 		seesHolder(t, admin, "n")
@@ -257,7 +257,7 @@ func TestWaitWithoutRenewal(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	holder, l := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	h, err := holder.Acquire(t.Context(), "n")
+	h, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n", lock.TTL(20*time.Second), lock.NoRenew())
 	waitsFor(t, poolOf(t, s.URL()), "n", 2)
@@ -308,7 +308,7 @@ func TestTimeOutRacesGrant(t *testing.T) {
 // lock; all other allocations are the engine's.
 func TestAllocations(t *testing.T) {
 	l := lockerOn(t, databaseFor(t).URL(), Options{})
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(expect.Context(t))
 	defer cancel()
 	got := testing.AllocsPerRun(500, func() {
 		h, err := l.Acquire(ctx, "n")

@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func openURL(t testing.TB, url string, opts ...lock.SetupOption) lock.Locker {
@@ -58,7 +59,7 @@ func TestReadOnlyServerGrantsNoLocks(t *testing.T) {
 			execAll(t, poolOf(t, current.URL()), "CREATE ROLE app LOGIN")
 			url := "postgres://app@" + old.Addr() + "," + current.Addr() + "/postgres?sslmode=disable&target_session_attrs=read-write"
 			running := openURL(t, url)
-			held, err := running.Acquire(t.Context(), "held")
+			held, err := running.Acquire(expect.Context(t), "held")
 			must(t, err)
 			waiter := acquireInBackground(t, openURL(t, url), "held")
 			seesHolder(t, admin, "held")
@@ -73,7 +74,7 @@ func TestReadOnlyServerGrantsNoLocks(t *testing.T) {
 				return setting == "on"
 			})
 			started := openURL(t, url)
-			_, err = started.Acquire(t.Context(), "n")
+			_, err = started.Acquire(expect.Context(t), "n")
 			must(t, err)
 			within(t, 20*time.Second, "the running Locker asks the new server", func() bool {
 				_, err := running.TryAcquire(t.Context(), "n")
@@ -135,7 +136,7 @@ func TestSwitchover_PooledSessionPredatesReadOnly(t *testing.T) {
 func TestSingleReadOnlyServerKeepsLocks(t *testing.T) {
 	t.Parallel()
 	s := own(t)
-	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	h, err := openURL(t, s.URL()).Acquire(expect.Context(t), "n")
 	must(t, err)
 	execAll(t, poolOf(t, s.URL()), "ALTER ROLE postgres SET default_transaction_read_only = on")
 	waiter := acquireInBackground(t, openURL(t, s.URL()), "n")
@@ -153,11 +154,11 @@ func TestLockerFollowsAHostName_Long(t *testing.T) {
 		c.ConnConfig.Host = "db.test"
 		c.ConnConfig.LookupFunc = func(context.Context, string) ([]string, error) { return []string{addr.Load().(string)}, nil }
 	})
-	held, err := l.Acquire(t.Context(), "held")
+	held, err := l.Acquire(expect.Context(t), "held")
 	must(t, err)
 	addr.Store(current.Addr())
 	within(t, 25*time.Second, "the lock on the old server is lost", func() bool { return held.Err() != nil })
-	_, err = l.Acquire(t.Context(), "n")
+	_, err = l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	if _, err := openURL(t, current.URL()).TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("a second client of the new server: %v", err)
@@ -248,7 +249,7 @@ func TestHangingBeforeConnect_Long(t *testing.T) {
 		}
 	})
 	hang.Store(true)
-	h, err := l.Acquire(t.Context(), "n", lock.MaxWait(30*time.Second))
+	h, err := l.Acquire(expect.Context(t), "n", lock.MaxWait(30*time.Second))
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	must(t, l.Close())

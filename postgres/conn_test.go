@@ -13,6 +13,7 @@ import (
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // A pooler that shares server connections is detected whatever other clients do, and the
@@ -177,7 +178,7 @@ func TestSilentServersBeforeTheRightOne_Long(t *testing.T) {
 			}
 			l, err := lock.Open(ctx, strings.Replace(url+c.options, "?&", "?", 1), lock.TTL(10*time.Second))
 			must(t, err)
-			h, err := l.Acquire(t.Context(), what)
+			h, err := l.Acquire(expect.Context(t), what)
 			must(t, err)
 			must(t, h.Release(t.Context()))
 			must(t, l.Close())

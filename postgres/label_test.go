@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
 )
 
@@ -62,7 +63,7 @@ func TestLabel_Elections(t *testing.T) {
 	for name, url := range map[string]string{"direct": server.URL(), "PgBouncer": testserver.NeedPgBouncer(t, server, "session").URL()} {
 		t.Run(name, func(t *testing.T) {
 			a, b := lockerOn(t, url, Options{}), lockerOn(t, url, Options{})
-			ordinary, err := a.Acquire(t.Context(), "ordinary", lock.Owner("a")) // it keeps the session
+			ordinary, err := a.Acquire(expect.Context(t), "ordinary", lock.Owner("a")) // it keeps the session
 			must(t, err)
 			if n := labelLocks(t); n != 0 {
 				t.Fatalf("an ordinary lock has %d locks of a label", n)
@@ -112,7 +113,7 @@ func TestLabel_Elections(t *testing.T) {
 	t.Run("a revoked function", func(t *testing.T) {
 		_, err := admin.Exec(t.Context(), "REVOKE EXECUTE ON FUNCTION pg_advisory_unlock_shared(int, int) FROM PUBLIC")
 		must(t, err)
-		ordinary, err := follower.Acquire(t.Context(), "ordinary", lock.WithToken())
+		ordinary, err := follower.Acquire(expect.Context(t), "ordinary", lock.WithToken())
 		must(t, err)
 		elected, resign := campaign(t, follower, "unlabelled", "a")
 		receive(t, elected)

@@ -50,7 +50,7 @@ func TestWaiterYieldsItsSessionBehindAFullPooler(t *testing.T) {
 	s := own(t)
 	admin := poolOf(t, s.URL())
 	url := testserver.NeedPgBouncer(t, s, "session", "max_client_conn = 4").URL()
-	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	h, err := openURL(t, s.URL()).Acquire(expect.Context(t), "n")
 	must(t, err)
 	l := openURL(t, url)
 	waiter := expect.InBackground(t, l, "n")
@@ -75,7 +75,7 @@ func TestWaiterYieldsItsSessionBehindAFullPooler(t *testing.T) {
 func queueAndWork(t *testing.T, s server, url string, n int) {
 	admin := poolOf(t, s.URL())
 	must(t, admin.Ping(t.Context()))
-	h, err := openURL(t, url).Acquire(t.Context(), "n")
+	h, err := openURL(t, url).Acquire(expect.Context(t), "n")
 	must(t, err)
 	var lockers []lock.Locker
 	for range n {
@@ -125,7 +125,7 @@ func TestOneConnectionIsEnough(t *testing.T) {
 	s := own(t)
 	admin := poolOf(t, s.URL())
 	execAll(t, admin, "CREATE ROLE app LOGIN CONNECTION LIMIT 1")
-	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	h, err := openURL(t, s.URL()).Acquire(expect.Context(t), "n")
 	must(t, err)
 	l := openURL(t, strings.Replace(s.URL(), "postgres@", "app@", 1))
 	waiter := acquireInBackground(t, l, "n")
@@ -142,7 +142,7 @@ func TestTryAcquire_WaiterYieldsWhenLoginFails(t *testing.T) {
 	s := databaseFor(t)
 	admin := poolOf(t, s.URL())
 	execAll(t, admin, "CREATE ROLE revoked LOGIN")
-	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	h, err := openURL(t, s.URL()).Acquire(expect.Context(t), "n")
 	must(t, err)
 	l := openURL(t, strings.Replace(s.URL(), "postgres@", "revoked@", 1)+"&lock_max_waiters=0")
 	waiter := acquireInBackground(t, l, "n")
@@ -213,7 +213,7 @@ func TestQuickHandOffScansNoLocks(t *testing.T) {
 	holder, l := openURL(t, s.URL()), openURL(t, s.URL())
 	within(t, 20*time.Second, "a hand-off without a scan", func() bool {
 		before := countInLog(t, s, "pg_lock_status")
-		h, err := holder.Acquire(t.Context(), "n")
+		h, err := holder.Acquire(expect.Context(t), "n")
 		must(t, err)
 		waiter := acquireInBackground(t, l, "n")
 		seesHolder(t, admin, "n")
@@ -257,7 +257,7 @@ func TestLongSliceEndsWithItsCaller(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	plainUsers(t, s, time.Minute)
-	if _, err := openURL(t, s.URL()).Acquire(t.Context(), Key(42), lock.MaxWait(3*time.Second)); !errors.Is(err, lock.ErrHeld) {
+	if _, err := openURL(t, s.URL()).Acquire(expect.Context(t), Key(42), lock.MaxWait(3*time.Second)); !errors.Is(err, lock.ErrHeld) {
 		t.Fatal(err)
 	}
 	waitsFor(t, poolOf(t, s.URL()), Key(42), 2)
@@ -279,7 +279,7 @@ func TestMaxWaitersLimitsConnections(t *testing.T) {
 		l := openURL(t, fmt.Sprint(s.URL(), "&application_name=waiter&lock_max_waiters=", limit))
 		var waiters []<-chan *lock.Handle
 		for i := range 6 {
-			_, err := holder.Acquire(t.Context(), fmt.Sprint(i))
+			_, err := holder.Acquire(expect.Context(t), fmt.Sprint(i))
 			must(t, err)
 			waiters = append(waiters, acquireInBackground(t, l, fmt.Sprint(i)))
 		}

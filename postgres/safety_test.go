@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 const ttl = 2 * time.Second
@@ -65,7 +66,7 @@ func TestOneSessionTakesANumberOnce(t *testing.T) {
 	s := databaseFor(t)
 	l := lockerOn(t, s.URL(), Options{})
 	same := Key(lockKey(defaultPrefix, "n"))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	if h, err := l.TryAcquire(t.Context(), same); !errors.Is(err, lock.ErrHeld) {
 		t.Fatalf("the same number under another name: %v, %v", h, err)
@@ -109,9 +110,9 @@ func TestCancelFreesNothingElse(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	l, other := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	held, err := l.Acquire(t.Context(), "held", lock.TTL(10*time.Second))
+	held, err := l.Acquire(expect.Context(t), "held", lock.TTL(10*time.Second))
 	must(t, err)
-	busy, err := other.Acquire(t.Context(), "busy")
+	busy, err := other.Acquire(expect.Context(t), "busy")
 	must(t, err)
 	var wg sync.WaitGroup
 	for i := range 8 {
@@ -162,7 +163,7 @@ func TestRolesTimeOutsDoNotCount(t *testing.T) {
 	l, err := lock.New(st)
 	must(t, err)
 	other := lockerOn(t, s.URL(), Options{})
-	h, err := other.Acquire(t.Context(), "n")
+	h, err := other.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n", lock.TTL(ttl))
 	time.Sleep(2 * ttl) // longer than every one of those
@@ -202,11 +203,11 @@ func TestTwoConnectionsAreEnough(t *testing.T) {
 	other := lockerOn(t, s.URL(), Options{})
 	var held []*lock.Handle
 	var waiters []<-chan *lock.Handle
-	mine, err := l.Acquire(t.Context(), "mine")
+	mine, err := l.Acquire(expect.Context(t), "mine")
 	must(t, err)
 	for i := range 5 {
 		name := fmt.Sprintf("n%d", i)
-		h, err := other.Acquire(t.Context(), name)
+		h, err := other.Acquire(expect.Context(t), name)
 		must(t, err)
 		held = append(held, h)
 		waiters = append(waiters, acquireInBackground(t, l, name))
@@ -226,7 +227,7 @@ func TestSilentHolderIsEnded(t *testing.T) {
 	s := databaseFor(t)
 	p, url := via(t, s)
 	l, other := lockerOn(t, url, Options{}, lock.TTL(ttl)), lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	p.SetMode(faultproxy.Blackhole)
 	cut := driver.Now()
@@ -261,7 +262,7 @@ func TestTokensAreOnDisk(t *testing.T) {
 	last := lock.Token(0)
 	for round := range 3 {
 		l := lockerOn(t, s.URL(), Options{})
-		h, err := l.Acquire(t.Context(), "n", lock.WithToken())
+		h, err := l.Acquire(expect.Context(t), "n", lock.WithToken())
 		must(t, err)
 		token, _ := h.Token()
 		var flushed bool
@@ -290,7 +291,7 @@ func TestSynchronousStandbyAway_Long(t *testing.T) {
 	t.Parallel()
 	s := own(t, "synchronous_standby_names=nobody")
 	l := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
-	held, err := l.Acquire(t.Context(), "held")
+	held, err := l.Acquire(expect.Context(t), "held")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*ttl)
 	defer cancel()
@@ -299,7 +300,7 @@ func TestSynchronousStandbyAway_Long(t *testing.T) {
 	}
 	must(t, held.Err())
 	must(t, held.Release(t.Context()))
-	h, err := l.Acquire(t.Context(), "n") // once the last attempt is cleaned up
+	h, err := l.Acquire(expect.Context(t), "n") // once the last attempt is cleaned up
 	must(t, err)
 	must(t, h.Release(t.Context()))
 }
@@ -321,7 +322,7 @@ func TestTerminated(t *testing.T) {
 		},
 		"a reset": p.Cut,
 	} {
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		end()
 		began := time.Now()
@@ -337,7 +338,7 @@ func TestTerminated(t *testing.T) {
 		if !errors.As(h.Err(), &loss) || loss.Cause != lock.CauseSessionEnded {
 			t.Errorf("%s: %v, want the cause %v", what, h.Err(), lock.CauseSessionEnded)
 		}
-		again, err := l.Acquire(t.Context(), "n")
+		again, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		must(t, again.Release(t.Context()))
 	}
@@ -351,7 +352,7 @@ func TestIndexIsBuiltBesideAWaiter(t *testing.T) {
 	_, err := admin.Exec(t.Context(), "CREATE TABLE t (a int)")
 	must(t, err)
 	holder, l := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	h, err := holder.Acquire(t.Context(), "n")
+	h, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n")
 	waitsFor(t, admin, "n", 2)

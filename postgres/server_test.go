@@ -20,6 +20,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
 )
 
@@ -44,7 +45,7 @@ func TestUsers(t *testing.T) {
 	}
 	l, err := lock.Open(t.Context(), at("locker", hard, "/postgres?sslmode=disable"))
 	must(t, err)
-	h, err := l.Acquire(t.Context(), "n", lock.WithToken()) // a user with no right but to log in
+	h, err := l.Acquire(expect.Context(t), "n", lock.WithToken()) // a user with no right but to log in
 	must(t, err)
 	must(t, h.Extend(t.Context(), h.TTL()))
 	must(t, h.Release(t.Context()))
@@ -74,7 +75,7 @@ func TestBreakByAnotherUser(t *testing.T) {
 	s := databaseFor(t)
 	_, err := poolOf(t, s.URL()).Exec(t.Context(), "CREATE ROLE onlooker LOGIN")
 	must(t, err)
-	h, err := lockerOn(t, s.URL(), Options{}).Acquire(t.Context(), "n")
+	h, err := lockerOn(t, s.URL(), Options{}).Acquire(expect.Context(t), "n")
 	must(t, err)
 	other := lockerOn(t, strings.Replace(s.URL(), "postgres@", "onlooker@", 1), Options{})
 	all, err := lock.Inspect(t.Context(), other, "n")
@@ -129,7 +130,7 @@ func TestPgBouncer(t *testing.T) {
 		wg.Go(func() {
 			for j := range 20 {
 				name := fmt.Sprintf("n%d", j%3)
-				h, err := []lock.Locker{one, two}[i%2].Acquire(t.Context(), name)
+				h, err := []lock.Locker{one, two}[i%2].Acquire(expect.Context(t), name)
 				if err != nil {
 					t.Error(err)
 					return
@@ -171,7 +172,7 @@ func TestStandby(t *testing.T) {
 	must(t, tx.Rollback(t.Context()))
 	l, err = lock.Open(t.Context(), "postgres://postgres@"+standby.Addr()+","+s.Addr()+"/postgres?sslmode=disable")
 	must(t, err)
-	h, err := l.Acquire(t.Context(), "n", lock.WithToken())
+	h, err := l.Acquire(expect.Context(t), "n", lock.WithToken())
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	must(t, l.Close())
@@ -253,13 +254,13 @@ func TestServerThatHidesItsLog(t *testing.T) {
 		ALTER ROLE postgres SET search_path = aurora, pg_catalog`)
 	must(t, err)
 	l := lockerOn(t, s.URL(), Options{})
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	if is := l.Guarantees().Fencing; is != lock.FencingNone {
 		t.Errorf("the fencing is %v", is)
 	}
-	if _, err := l.Acquire(t.Context(), "n", lock.WithToken()); !errors.Is(err, lock.ErrNoToken) {
+	if _, err := l.Acquire(expect.Context(t), "n", lock.WithToken()); !errors.Is(err, lock.ErrNoToken) {
 		t.Errorf("a token: %v, want %v", err, lock.ErrNoToken)
 	}
 }
@@ -291,7 +292,7 @@ func TestWaysToTheServer(t *testing.T) {
 	t.Parallel()
 	s := own(t, "unix_socket_directories=/tmp")
 	l := lockerOn(t, fmt.Sprintf("host=/tmp port=%d user=postgres dbname=postgres", s.Port()), Options{})
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n")
 	must(t, h.Release(t.Context()))
@@ -341,7 +342,7 @@ func TestThousandLocksOnOneConnection(t *testing.T) {
 	admin, l := poolOf(t, s.URL()), lockerOn(t, s.URL(), Options{}, lock.TTL(3*time.Second))
 	var held []*lock.Handle
 	for i := range 1000 {
-		h, err := l.Acquire(t.Context(), fmt.Sprintf("n%d", i))
+		h, err := l.Acquire(expect.Context(t), fmt.Sprintf("n%d", i))
 		must(t, err)
 		held = append(held, h)
 	}
@@ -367,7 +368,7 @@ func TestFailOverIsToldOf(t *testing.T) {
 	l, err := New(t.Context(), pool, Options{Logger: slog.New(slog.NewTextHandler(&log, nil))}, lock.TTL(ttl))
 	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
-	h, err := l.Acquire(t.Context(), "n", lock.WithToken())
+	h, err := l.Acquire(expect.Context(t), "n", lock.WithToken())
 	must(t, err)
 	before, _ := h.Token()
 	replica := poolOf(t, standby.URL())

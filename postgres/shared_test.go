@@ -19,7 +19,7 @@ func TestReadersWaitBehindAWriter(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	reader, writer := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	h, err := reader.Acquire(t.Context(), "n", lock.Shared())
+	h, err := reader.Acquire(expect.Context(t), "n", lock.Shared())
 	must(t, err)
 	beside, err := reader.TryAcquire(t.Context(), "n", lock.Shared())
 	must(t, err)
@@ -43,7 +43,7 @@ func TestReadersWaitTogether(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	l, writer := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl)), lockerOn(t, s.URL(), Options{})
-	h, err := writer.Acquire(t.Context(), "n")
+	h, err := writer.Acquire(expect.Context(t), "n")
 	must(t, err)
 	var readers []<-chan *lock.Handle
 	for range 3 * defaultMaxWaiters {

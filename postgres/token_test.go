@@ -53,9 +53,9 @@ func TestTokensAreOnTheStandby_Long(t *testing.T) {
 		must(t, err)
 	}
 	l := lockerOn(t, s.URL(), Options{}, lock.TTL(5*time.Second))
-	held, err := l.Acquire(t.Context(), "held")
+	held, err := l.Acquire(expect.Context(t), "held")
 	must(t, err)
-	h, err := l.Acquire(t.Context(), "n", lock.WithToken())
+	h, err := l.Acquire(expect.Context(t), "n", lock.WithToken())
 	must(t, err)
 	must(t, h.Release(t.Context()))
 
@@ -120,7 +120,7 @@ func TestStandbyAwayIsNoMatterToOthers(t *testing.T) {
 	s := own(t, "synchronous_standby_names=nobody")
 	admin := poolOf(t, s.URL())
 	holder, l, other := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{}, lock.TTL(10*time.Second)), lockerOn(t, s.URL(), Options{})
-	h, err := holder.Acquire(t.Context(), "n")
+	h, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -162,7 +162,7 @@ func TestOwnerIsTrueOrEmpty(t *testing.T) {
 	for what, url := range map[string]string{"no name": s.URL(), "the application's": s.URL() + "&application_name=first"} {
 		l, other := lockerOn(t, url, Options{}), lockerOn(t, s.URL(), Options{})
 		for _, owner := range []string{"first", "second"} {
-			h, err := l.Acquire(t.Context(), "n", lock.Owner(owner))
+			h, err := l.Acquire(expect.Context(t), "n", lock.Owner(owner))
 			must(t, err)
 			_, err = other.TryAcquire(t.Context(), "n")
 			var held *lock.HeldError

@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestWaitedLockSurvivesAStall(t *testing.T) {
@@ -22,14 +23,14 @@ func TestWaitedLockSurvivesAStall(t *testing.T) {
 	s := databaseFor(t)
 	p, url := via(t, s)
 	other := openURL(t, s.URL())
-	h, err := other.Acquire(t.Context(), "n")
+	h, err := other.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, openURL(t, url), "n")
 	seesHolder(t, poolOf(t, s.URL()), "n")
 	must(t, h.Release(t.Context()))
 	won := next(t, "the waiter", waiter)
 	p.SetMode(faultproxy.Blackhole)
-	if _, err := other.Acquire(t.Context(), "n", lock.MaxWait(4*time.Second)); !errors.Is(err, lock.ErrHeld) {
+	if _, err := other.Acquire(expect.Context(t), "n", lock.MaxWait(4*time.Second)); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("a rival during the stall: %v", err)
 	}
 	must(t, won.Err())
@@ -48,7 +49,7 @@ func TestLockDelayCoversEveryName(t *testing.T) {
 			var wg sync.WaitGroup
 			var early atomic.Int32
 			for i := range 50 {
-				h, err := holder.Acquire(t.Context(), fmt.Sprint(i))
+				h, err := holder.Acquire(expect.Context(t), fmt.Sprint(i))
 				must(t, err)
 				got := acquireInBackground(t, l, fmt.Sprint(i), opts...)
 				wg.Go(func() {
@@ -81,7 +82,7 @@ func TestHolderLearnsThoughAnAnswerIsLost(t *testing.T) {
 			return &droppingConn{Conn: conn, drop: &drop}, err
 		}
 	})
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(time.Minute))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(time.Minute))
 	must(t, err)
 	drop.Store(true)
 	within(t, 10*time.Second, "the holder learns of its loss", func() bool { return h.Err() != nil })
@@ -110,11 +111,11 @@ func TestSlowAnswersStayInOrder(t *testing.T) {
 	s := databaseFor(t)
 	p, url := via(t, s)
 	l := openURL(t, url)
-	held, err := l.Acquire(t.Context(), "held")
+	held, err := l.Acquire(expect.Context(t), "held")
 	must(t, err)
 	p.SetMode(faultproxy.Delay(200 * time.Millisecond))
 	for _, pause := range []time.Duration{0, 400 * time.Millisecond} {
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		time.Sleep(pause)
 		must(t, h.Release(t.Context()))
@@ -128,9 +129,11 @@ func TestLockDelayCoversTheSecondInLine(t *testing.T) {
 	s := databaseFor(t)
 	p, url := via(t, s)
 	admin, first := poolOf(t, s.URL()), openURL(t, url)
-	h, err := openURL(t, url).Acquire(t.Context(), "n")
+	h, err := openURL(t, url).Acquire(expect.Context(t), "n")
 	must(t, err)
-	go func() { _ = lock.Do(t.Context(), first, "n", func(context.Context, *lock.Handle) error { return nil }) }()
+	go func() {
+		_ = lock.Do(expect.Context(t), first, "n", func(context.Context, *lock.Handle) error { return nil })
+	}()
 	seesHolder(t, admin, "n")
 	second := acquireInBackground(t, openURL(t, s.URL()), "n")
 	waitsFor(t, admin, "n", 3)
@@ -147,7 +150,7 @@ func TestLockDelayCoversTransactions(t *testing.T) {
 	s := own(t, "log_statement=all")
 	p, url := via(t, s)
 	admin := poolOf(t, s.URL())
-	h, err := openURL(t, url).Acquire(t.Context(), "n")
+	h, err := openURL(t, url).Acquire(expect.Context(t), "n")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -19,7 +19,7 @@ func TestWait_LogsNoErrors(t *testing.T) {
 	admin := poolOf(t, s.URL())
 	l, first, second := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
 	for _, long := range []bool{false, true} { // after a quick hand-off, a waiter expects another
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		got := acquireInBackground(t, first, "n", lock.WithToken())
 		waitsFor(t, admin, "n", 2)
@@ -78,9 +78,9 @@ func TestWaitersWithoutPLpgSQL(t *testing.T) {
 		must(t, err)
 	}
 	url := strings.Replace(s.URL(), "postgres@", "plain@", 1)
-	h, err := lockerOn(t, url, Options{}).Acquire(t.Context(), "n")
+	h, err := lockerOn(t, url, Options{}).Acquire(expect.Context(t), "n")
 	must(t, err)
-	other, err := lockerOn(t, url, Options{}).Acquire(t.Context(), "other")
+	other, err := lockerOn(t, url, Options{}).Acquire(expect.Context(t), "other")
 	must(t, err)
 	waiter := acquireInBackground(t, lockerOn(t, url, Options{}), "n")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

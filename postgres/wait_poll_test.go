@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // sell runs replicas with eight workers and a pool of three connections each. A sale is one query
@@ -149,7 +150,7 @@ func TestWait_PollingWriterKeepsReadersOut(t *testing.T) {
 	t.Parallel()
 	url := databaseFor(t).URL()
 	l, other := busyPoller(t, url), openURL(t, url)
-	h, err := other.Acquire(t.Context(), "n", lock.Shared())
+	h, err := other.Acquire(expect.Context(t), "n", lock.Shared())
 	must(t, err)
 	writer := acquireInBackground(t, l, "n")
 	waitsFor(t, poolOf(t, url), "n", 2)
@@ -168,10 +169,10 @@ func TestWait_StoppedPollerIsPassed(t *testing.T) {
 	s := databaseFor(t)
 	p, url := via(t, s)
 	admin := poolOf(t, s.URL())
-	h, err := openURL(t, s.URL()).Acquire(t.Context(), "n")
+	h, err := openURL(t, s.URL()).Acquire(expect.Context(t), "n")
 	must(t, err)
 	stopped := busyPoller(t, url+"&ttl=10m")
-	go func() { _, _ = stopped.Acquire(t.Context(), "n") }()
+	go func() { _, _ = stopped.Acquire(expect.Context(t), "n") }()
 	waitsFor(t, admin, "n", 2)
 	p.SetMode(faultproxy.Blackhole)
 	defer p.Close()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // rerouted is a Locker whose connections go through a proxy until direct is set:
@@ -50,7 +51,7 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	var waiters []<-chan *lock.Handle
 	for i, opts := range [][]lock.Option{nil, {lock.WithToken()}} {
 		name := fmt.Sprintf("n%d", i)
-		h, err := holder.Acquire(t.Context(), name)
+		h, err := holder.Acquire(expect.Context(t), name)
 		must(t, err)
 		held = append(held, h)
 		waiters = append(waiters, acquireInBackground(t, l, name, opts...))
@@ -73,7 +74,7 @@ func TestWaitersHoldNoSnapshot(t *testing.T) {
 	_, err := admin.Exec(t.Context(), "CREATE TABLE t AS SELECT n AS a, repeat('x', 100) AS b FROM generate_series(1, 2000) n")
 	must(t, err)
 	holder, l := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	h, err := holder.Acquire(t.Context(), "n")
+	h, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n")
 	waitsFor(t, admin, "n", 2)
@@ -155,7 +156,7 @@ func TestTerminatedHolderIsTold(t *testing.T) {
 	admin := poolOf(t, s.URL())
 	l, other := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
 	for range 20 {
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		terminate(t, admin, "n")
 		if err := h.Release(t.Context()); !errors.Is(err, lock.ErrLost) {
@@ -163,7 +164,7 @@ func TestTerminatedHolderIsTold(t *testing.T) {
 		}
 	}
 	for round := range 3 {
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		waiter := acquireInBackground(t, other, "n")
 		seesHolder(t, admin, "n")
@@ -185,9 +186,9 @@ func TestStoppedWaitersKeepNobodyOut(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	admin, holder := poolOf(t, s.URL()), lockerOn(t, s.URL(), Options{})
-	h, err := holder.Acquire(t.Context(), "n")
+	h, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(expect.Context(t))
 	var gone sync.WaitGroup
 	defer gone.Wait()
 	defer cancel()
@@ -273,7 +274,7 @@ func TestTransactionsAndLockersTakeTurns(t *testing.T) {
 		cancel()
 		busy.Wait()
 	}
-	h, err := lockerOn(t, s.URL(), Options{}).Acquire(t.Context(), "n")
+	h, err := lockerOn(t, s.URL(), Options{}).Acquire(expect.Context(t), "n")
 	must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	waited := make(chan error, 1)
@@ -333,13 +334,13 @@ func TestNoNameStarves(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
 	l, holder := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(expect.Context(t))
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	defer cancel()
 	for i := range 12 {
 		name := fmt.Sprintf("held%d", i)
-		_, err := holder.Acquire(t.Context(), name)
+		_, err := holder.Acquire(expect.Context(t), name)
 		must(t, err)
 		waiting.Go(func() { _, _ = l.Acquire(ctx, name) })
 	}
@@ -389,7 +390,7 @@ func TestAnyOwner(t *testing.T) {
 	s := databaseFor(t)
 	for _, owner := range []string{"a\x00b", "\x00", "\xff\xfe", strings.Repeat("ü", lock.MaxOwnerLen/2), "%s'\"\\ \n"} {
 		l := lockerOn(t, s.URL(), Options{}, lock.Owner(owner))
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		if err != nil {
 			t.Errorf("the owner %q: %v", owner, err)
 			continue
@@ -406,15 +407,15 @@ func TestCloseEndsWaitsOnSilentConnections(t *testing.T) {
 	holder := lockerOn(t, s.URL(), Options{})
 	p, url := via(t, s)
 	l := lockerOn(t, url, Options{}, lock.TTL(40*time.Second))
-	mine, err := l.Acquire(t.Context(), "mine")
+	mine, err := l.Acquire(expect.Context(t), "mine")
 	must(t, err)
 	returned := make(chan string, 8)
 	for i := range 4 {
 		name := fmt.Sprintf("n%d", i)
-		_, err := holder.Acquire(t.Context(), name)
+		_, err := holder.Acquire(expect.Context(t), name)
 		must(t, err)
 		go func() {
-			_, _ = l.Acquire(context.Background(), name)
+			_, _ = l.Acquire(context.Background(), name) // no deadline: only Close may end it
 			returned <- "Acquire of " + name
 		}()
 		waitsFor(t, poolOf(t, s.URL()), name, 2)
@@ -425,7 +426,7 @@ func TestCloseEndsWaitsOnSilentConnections(t *testing.T) {
 		returned <- "Release"
 	}()
 	go func() {
-		_, _ = l.Acquire(context.Background(), "free")
+		_, _ = l.Acquire(context.Background(), "free") // no deadline: only Close may end it
 		returned <- "Acquire of a free lock"
 	}()
 	time.Sleep(200 * time.Millisecond) // they are under way, or Close refuses them
@@ -449,7 +450,7 @@ func TestPassedOnLock(t *testing.T) {
 	l, err := lock.New(st)
 	must(t, err)
 	for _, awaited := range []bool{true, false} {
-		h, err := other.Acquire(t.Context(), "n")
+		h, err := other.Acquire(expect.Context(t), "n")
 		must(t, err)
 		waiter := acquireInBackground(t, l, "n")
 		waitsFor(t, poolOf(t, s.URL()), "n", 2)
@@ -467,7 +468,7 @@ func TestPassedOnLock(t *testing.T) {
 		if awaited {
 			must(t, next(t, "the other", waiter).Release(t.Context()))
 		}
-		h, err = l.Acquire(t.Context(), "n")
+		h, err = l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		must(t, h.Release(t.Context()))
 	}
@@ -484,7 +485,7 @@ func TestSessionsOfManyTTLs(t *testing.T) {
 		var held []*lock.Handle
 		var waiters []<-chan *lock.Handle
 		for i := range defaultMaxWaiters {
-			h, err := other.Acquire(t.Context(), fmt.Sprint(i))
+			h, err := other.Acquire(expect.Context(t), fmt.Sprint(i))
 			must(t, err)
 			held = append(held, h)
 			waiters = append(waiters, acquireInBackground(t, l, fmt.Sprint(i), lock.TTL(ttl)))

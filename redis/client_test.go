@@ -17,6 +17,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 type wrapper struct{ goredis.UniversalClient }
@@ -176,7 +177,7 @@ func TestHooksApply(t *testing.T) {
 	client.AddHook(hook)
 	l := lockerOn(t, client)
 	client.AddHook(hook)
-	h, err := l.Acquire(ctx, "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	if there := target.admin().Exists(ctx, lockKey).Val(); there != 1 || sets.Load() != 2 {
 		t.Fatalf("%d locks at the DialHook's server, seen by %d of 2 hooks", there, sets.Load())
@@ -204,7 +205,7 @@ func TestLockSurvivesFailingReconnects(t *testing.T) {
 			return "", "", nil
 		},
 	}))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	failing.Store(true)
 	within(t, 20*time.Second, "three attempts to reconnect", func() bool {
@@ -218,7 +219,7 @@ func TestPoolSizeIsObeyed(t *testing.T) {
 	ctx, admin, l := t.Context(), srv.admin(), openLocker(t, srv.url("?pool_size=4"))
 	var readers []*lock.Handle
 	for range 100 {
-		h, err := l.Acquire(ctx, "n", lock.Shared())
+		h, err := l.Acquire(expect.Context(t), "n", lock.Shared())
 		must(t, err)
 		readers = append(readers, h)
 	}

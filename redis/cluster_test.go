@@ -261,7 +261,7 @@ func heldInCluster(t *testing.T, l lock.Locker, n int, onFirst bool, opts ...loc
 					continue
 				}
 				var err error
-				if held[i], err = l.Acquire(t.Context(), name, opts...); err != nil {
+				if held[i], err = l.Acquire(expect.Context(t), name, opts...); err != nil {
 					t.Error(err)
 					return
 				}

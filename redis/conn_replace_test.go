@@ -14,6 +14,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // fillPool leaves eight idle connections in the pool of a store.
@@ -78,7 +79,7 @@ func TestRenew_ServerIsFull(t *testing.T) {
 	ctx, l := t.Context(), openLocker(t, srv.url(""))
 	var held []*lock.Handle
 	for i, opts := range [][]lock.Option{nil, {lock.Shared()}, {lock.Slots(2), lock.MinHold(time.Minute)}} {
-		h, err := l.Acquire(ctx, fmt.Sprint(i), opts...)
+		h, err := l.Acquire(expect.Context(t), fmt.Sprint(i), opts...)
 		must(t, err)
 		held = append(held, h)
 	}

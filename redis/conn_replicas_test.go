@@ -105,11 +105,11 @@ func TestSentinel(t *testing.T) {
 	two, err := lock.Open(ctx, url, lock.TTL(20*time.Second))
 	must(t, err)
 	defer two.Close()
-	holder, err := one.Acquire(ctx, "n")
+	holder, err := one.Acquire(expect.Context(t), "n")
 	must(t, err)
 	got := make(chan error, 1)
 	go func() {
-		h, err := two.Acquire(ctx, "n")
+		h, err := two.Acquire(expect.Context(t), "n")
 		if err == nil {
 			err = h.Release(ctx)
 		}

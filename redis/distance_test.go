@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // Trust counts from when the request was written, not from before a connection
@@ -56,7 +57,7 @@ func TestFarServer_Long(t *testing.T) {
 	var holders sync.WaitGroup
 	for i, l := range lockers {
 		holders.Go(func() {
-			h, err := l.Acquire(t.Context(), fmt.Sprint("n", i))
+			h, err := l.Acquire(expect.Context(t), fmt.Sprint("n", i))
 			if err != nil {
 				t.Error(err)
 				return
@@ -82,7 +83,7 @@ func TestRelease_AfterScriptFlushTakesOneRequest(t *testing.T) {
 	s := startServer(t)
 	l := openLocker(t, s.url(""))
 	for _, kind := range []lock.Option{lock.Slots(1), lock.Shared()} {
-		h, err := l.Acquire(t.Context(), "n", kind, lock.MaxWait(10*time.Second))
+		h, err := l.Acquire(expect.Context(t), "n", kind, lock.MaxWait(10*time.Second))
 		must(t, err)
 		must(t, h.Extend(t.Context(), time.Minute))
 		must(t, s.admin().ScriptFlush(t.Context()).Err())
@@ -107,7 +108,7 @@ func TestWaitEndsDuringALook(t *testing.T) {
 	var waits sync.WaitGroup
 	for i := range 15 {
 		name := fmt.Sprint("n", i)
-		_, err := holder.Acquire(t.Context(), name)
+		_, err := holder.Acquire(expect.Context(t), name)
 		must(t, err)
 		waits.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), 4000*time.Millisecond+time.Duration(i)*70*time.Millisecond)

@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // dns is the resolver of all tests.
@@ -74,7 +75,7 @@ func TestBusyLockerFollowsAMovedName_Long(t *testing.T) {
 	l := lockerOn(t, goredis.NewClient(&goredis.Options{Addr: old.Addr(), Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, master.Load().Addr())
 	}}))
-	h, err := l.Acquire(ctx, "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, admin.Set(ctx, lockKey, old.admin().Get(ctx, lockKey).Val(), time.Minute).Err()) // as replicated
 	master.Store(promoted)
@@ -102,7 +103,7 @@ func TestMasterIsNotLeftForAnUnusableServer(t *testing.T) {
 				return new(net.Dialer).DialContext(ctx, network, addr)
 			},
 		}))
-		h, err := l.Acquire(t.Context(), strconv.Itoa(i))
+		h, err := l.Acquire(expect.Context(t), strconv.Itoa(i))
 		must(t, err)
 		within(t, 20*time.Second, "three attempts to reconnect", func() bool {
 			must(t, h.Confirm(t.Context()))

@@ -117,7 +117,7 @@ func TestWriterQueuesWithoutChannels(t *testing.T) {
 		ctx, admin := t.Context(), srv.admin()
 		must(t, admin.Do(ctx, "acl", "setuser", "u", "on", ">pw", "~*", "&*", "+@all", rule).Err())
 		readers := openLocker(t, "redis://u:pw@"+srv.Addr())
-		reader, err := readers.Acquire(ctx, "n", lock.Shared())
+		reader, err := readers.Acquire(expect.Context(t), "n", lock.Shared())
 		must(t, err)
 		writer := expect.InBackground(t, openLocker(t, "redis://u:pw@"+srv.Addr()), "n")
 		within(t, 10*time.Second, "the writer to queue", func() bool { return admin.ZCard(ctx, queueKey).Val() == 1 })
@@ -135,7 +135,7 @@ func TestBreakFreesMinHold(t *testing.T) {
 	srv := startServer(t)
 	ctx, l := t.Context(), openLocker(t, srv.url("?fencing=counter"))
 	for name, kind := range kinds {
-		h, err := l.Acquire(ctx, name, kind, lock.MinHold(time.Hour))
+		h, err := l.Acquire(expect.Context(t), name, kind, lock.MinHold(time.Hour))
 		must(t, err)
 		token, _ := h.Token()
 		must(t, h.Release(ctx))
@@ -152,9 +152,9 @@ func TestBreakFreesMinHold(t *testing.T) {
 
 func TestBreakLeavesOtherReaders(t *testing.T) {
 	ctx, l := t.Context(), openLocker(t, startServer(t).url(""))
-	active, err := l.Acquire(ctx, "n", lock.Shared())
+	active, err := l.Acquire(expect.Context(t), "n", lock.Shared())
 	must(t, err)
-	kept, err := l.Acquire(ctx, "n", lock.Shared(), lock.MinHold(time.Hour))
+	kept, err := l.Acquire(expect.Context(t), "n", lock.Shared(), lock.MinHold(time.Hour))
 	must(t, err)
 	must(t, kept.Release(ctx))
 	all, err := lock.Inspect(ctx, l, "n") // by expiry

@@ -14,6 +14,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence/redisfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // argsHook is a hook that gets the arguments of each command.
@@ -91,7 +92,7 @@ func TestAcquire_HookRewritesKeysAfterNew(t *testing.T) {
 	srv := startServer(t)
 	client := srv.admin()
 	l := lockerOn(t, client)
-	_, err := openLocker(t, srv.url("")).Acquire(t.Context(), "n")
+	_, err := openLocker(t, srv.url("")).Acquire(expect.Context(t), "n")
 	must(t, err)
 	client.AddHook(argsHook{change: prefixKeys})
 	if _, err := l.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrUnsupported) {
@@ -111,7 +112,7 @@ func TestHooks_GetPlainArguments(t *testing.T) {
 	l := lockerOn(t, client)
 	keys.Store(0)
 	for _, opts := range [][]lock.Option{nil, {lock.Shared()}} {
-		h, err := l.Acquire(t.Context(), "n", opts...)
+		h, err := l.Acquire(expect.Context(t), "n", opts...)
 		must(t, err)
 		must(t, errors.Join(h.Confirm(t.Context()), h.Release(t.Context())))
 	}

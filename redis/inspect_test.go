@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // TestListMany_Long: the oldest of 100,000 locks is found soon, and others have their turn
@@ -20,7 +21,7 @@ func TestListMany_Long(t *testing.T) {
 	l, err := lock.Open(t.Context(), srv.url("?prefix=app*:"), lock.Owner("the oldest"))
 	must(t, err)
 	defer l.Close()
-	h, err := l.Acquire(t.Context(), "job/[1]")
+	h, err := l.Acquire(expect.Context(t), "job/[1]")
 	must(t, err)
 	for part := range slices.Chunk(slices.Collect(func(yield func(int) bool) {
 		for i := range many {

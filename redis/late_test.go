@@ -132,7 +132,7 @@ func TestStoppedServerLocksForNobody(t *testing.T) {
 	l := openLocker(t, srv.url(""), lock.TTL(20*time.Second))
 	s := openStore(t, srv.url(""))
 	must(t, func() error {
-		h, err := l.Acquire(t.Context(), "first")
+		h, err := l.Acquire(expect.Context(t), "first")
 		return errors.Join(err, h.Release(t.Context()))
 	}())
 	must(t, s.lock(t, "first").Free(t.Context()))
@@ -195,10 +195,10 @@ func TestLateRequestOfAWaiterThatGaveUp(t *testing.T) {
 	p := proxied(t, srv)
 	must(t, srv.admin().Do(t.Context(), "acl", "setuser", "mute", "on", ">pw", "~*", "&*", "+@all", "-publish").Err()) // it polls
 	holder, waiter := openLocker(t, srv.url("")), openLocker(t, "redis://mute:pw@"+p.Addr(), lock.TTL(time.Minute))
-	h, err := waiter.Acquire(t.Context(), "first") // so that there is a connection
+	h, err := waiter.Acquire(expect.Context(t), "first") // so that there is a connection
 	must(t, err)
 	must(t, h.Release(t.Context()))
-	h, err = holder.Acquire(t.Context(), "n")
+	h, err = holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	p.SetMode(faultproxy.HoldRequests)
 	ctx, cancel := context.WithTimeout(t.Context(), 6500*time.Millisecond)
@@ -250,7 +250,7 @@ func TestLossAfterAnUnansweredTake(t *testing.T) {
 	l, err := lock.Open(t.Context(), "redis://"+p.Addr(), lock.TTL(30*time.Second))
 	must(t, err)
 	defer l.Close()
-	first, err := l.Acquire(t.Context(), "first") // so that there is a connection
+	first, err := l.Acquire(expect.Context(t), "first") // so that there is a connection
 	must(t, err)
 	must(t, first.Release(t.Context()))
 	for _, silent := range []bool{false, true} {
@@ -258,7 +258,7 @@ func TestLossAfterAnUnansweredTake(t *testing.T) {
 			p.SetMode(faultproxy.DropReplies)
 			time.AfterFunc(200*time.Millisecond, func() { p.SetMode(faultproxy.Pass) })
 		}
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		must(t, admin.Del(t.Context(), "interlock:{n}").Err())
 		if err := h.Release(t.Context()); !errors.Is(err, lock.ErrLost) {

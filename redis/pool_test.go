@@ -17,6 +17,7 @@ import (
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // Who has time for a request, but not to make a connection first, gets a free lock all
@@ -100,7 +101,7 @@ func TestConnectionOutlivesARest(t *testing.T) {
 	received := func() string {
 		return redisconn.InfoField(admin.Info(t.Context(), "stats").Val(), "total_connections_received")
 	}
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	before := received()
 	time.Sleep(1200 * time.Millisecond) // so that the connection is checked before it is used
@@ -137,7 +138,7 @@ func TestFewDialsInAnOutage(t *testing.T) {
 		t.Errorf("%d connections were tried for 200 requests, want %d at most", n, most)
 	}
 	must(t, srv.Restart())
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 }
@@ -176,7 +177,7 @@ func TestClosedWhileItRested(t *testing.T) {
 	c := r.Certs()
 	url := r.URL() + "?ca=" + c.CA + "&cert=" + c.Cert + "&key=" + c.Key
 	l, admin := openLocker(t, url), openStore(t, url)
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, admin.client.ClientKillByFilter(t.Context(), "type", "normal", "skipme", "yes").Err())
 	time.Sleep(1200 * time.Millisecond) // so that the connection is checked before it is used

@@ -120,7 +120,7 @@ func TestSubscriptionFollowsTheMaster(t *testing.T) {
 	handOver := func(s *server) time.Duration {
 		t.Helper()
 		holder := openLocker(t, s.url(""))
-		h, err := holder.Acquire(ctx, "n", lock.TTL(time.Minute))
+		h, err := holder.Acquire(expect.Context(t), "n", lock.TTL(time.Minute))
 		must(t, err)
 		got := expect.InBackground(t, waiter, "n")
 		admin := s.admin()

@@ -243,7 +243,7 @@ func TestExpiredCertificate(t *testing.T) {
 		t.Errorf("%v, want %v that says why", err, lock.ErrUnavailable)
 	}
 	years.Store(0)
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 }

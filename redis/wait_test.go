@@ -56,7 +56,7 @@ func TestFreeLockReachesALiveWaiter(t *testing.T) {
 				if strings.HasPrefix(c.what, "MinHold") {
 					opts = append(opts, lock.MinHold(time.Second))
 				}
-				h, err := holder.Acquire(t.Context(), t.Name(), opts...)
+				h, err := holder.Acquire(expect.Context(t), t.Name(), opts...)
 				must(t, err)
 				var before []claim // that do nothing by themselves, which is what one does that is stopped
 				for range c.before {
@@ -105,7 +105,7 @@ func TestDeadServerHoldsNothing(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	holder, waiter := openLocker(t, s.url("")), openLocker(t, s.url(""))
-	_, err := holder.Acquire(t.Context(), "n")
+	_, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
@@ -134,11 +134,11 @@ func TestWaiterHearsOfAShortenedHold(t *testing.T) {
 	waiter, err := lock.Open(t.Context(), s.URL())
 	must(t, err)
 	defer waiter.Close()
-	h, err := holder.Acquire(t.Context(), "n", lock.TTL(25*time.Second), lock.NoRenew(), lock.MinHold(2*time.Second))
+	h, err := holder.Acquire(expect.Context(t), "n", lock.TTL(25*time.Second), lock.NoRenew(), lock.MinHold(2*time.Second))
 	must(t, err)
 	got := make(chan error, 1)
 	go func() {
-		w, err := waiter.Acquire(t.Context(), "n")
+		w, err := waiter.Acquire(expect.Context(t), "n")
 		if err == nil {
 			err = w.Release(t.Context())
 		}
@@ -168,12 +168,12 @@ func TestWaiterLooksForItselfWhereNobodyMayPublish(t *testing.T) {
 	waiter, err := lock.Open(t.Context(), url)
 	must(t, err)
 	defer waiter.Close()
-	h, err := holder.Acquire(t.Context(), "n", lock.TTL(25*time.Second))
+	h, err := holder.Acquire(expect.Context(t), "n", lock.TTL(25*time.Second))
 	must(t, err)
 	got := make(chan error, 1)
 	before := calls(t, admin, "evalsha")
 	go func() {
-		_, err := waiter.Acquire(t.Context(), "n")
+		_, err := waiter.Acquire(expect.Context(t), "n")
 		got <- err
 	}()
 	within(t, 5*time.Second, "the waiter to find the lock held", func() bool { return calls(t, admin, "evalsha") != before })

@@ -25,10 +25,10 @@ func TestOneServerRenewsOnce(t *testing.T) {
 	a := open1(t, urlOf(via, "quarantine=off"), lock.TTL(3*time.Second))
 	b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(3*time.Second))
 	ps[0].SetMode(faultproxy.Pass)
-	h, err := a.Acquire(t.Context(), "warm") // so that it knows all
+	h, err := a.Acquire(expect.Context(t), "warm") // so that it knows all
 	must(t, err)
 	must(t, h.Release(t.Context()))
-	h, err = a.Acquire(t.Context(), "n")
+	h, err = a.Acquire(expect.Context(t), "n")
 	must(t, err)
 	time.Sleep(500 * time.Millisecond)
 	ps[2].SetMode(faultproxy.Refuse)
@@ -56,7 +56,7 @@ func TestForeignKeySpoilsNoOtherLock(t *testing.T) {
 		t.Errorf("a key of another type: %v", err)
 	}
 	for i := range 5 {
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		if err := h.Release(ctx); err != nil {
@@ -84,7 +84,7 @@ func TestNobodyGivesWayToTheDead(t *testing.T) {
 		}
 		url := urlOf(via, "quarantine=off")
 		l := open1(t, url)
-		warm, err := l.Acquire(t.Context(), fmt.Sprint("warm", k))
+		warm, err := l.Acquire(expect.Context(t), fmt.Sprint("warm", k))
 		must(t, err)
 		must(t, warm.Release(t.Context()))
 		lockers = append(lockers, l)
@@ -117,7 +117,7 @@ func TestNobodyGivesWayToTheDead(t *testing.T) {
 		t.Errorf("TryAcquire: in %d of 20 rounds everybody was told that another has the lock", nobody)
 	}
 	// There are subscriptions from now on.
-	h, err := lockers[0].Acquire(t.Context(), "w")
+	h, err := lockers[0].Acquire(expect.Context(t), "w")
 	must(t, err)
 	for _, l := range lockers {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*ms)
@@ -156,7 +156,7 @@ func TestLockMovesToTheServersThatAreWell_Long(t *testing.T) {
 	l := open1(t, urlOf(via, "quarantine=off"), lock.TTL(6*time.Second))
 	ps[2].SetMode(faultproxy.Refuse)
 	ps[2].Cut()
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	ps[2].SetMode(faultproxy.Pass)
 	ps[1].SetMode(faultproxy.Refuse)
@@ -176,14 +176,14 @@ func TestWaitersLeaveTheHolderItsServers(t *testing.T) {
 	l := open1(t, urlOf(via, "quarantine=off"), lock.TTL(6*time.Second), lock.Owner("holder"))
 	ps[2].SetMode(faultproxy.Refuse)
 	ps[2].Cut()
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	for range 3 {
 		ps, via := proxies(t, ss.addrs())
 		ps[2].SetMode(faultproxy.Delay(3 * time.Millisecond))
 		w := open1(t, urlOf(via, "quarantine=off"), lock.Owner("waiter"))
 		go func() {
-			if h, err := w.Acquire(t.Context(), "n"); err == nil {
+			if h, err := w.Acquire(expect.Context(t), "n"); err == nil {
 				_ = h.Release(context.WithoutCancel(t.Context()))
 			}
 		}()
@@ -250,7 +250,7 @@ func TestReleaseSaysWhoseTimeWasOver(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	l := open1(t, urlOf(ss.addrs(), "quarantine=off"))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, ss.each((*testserver.Redis).Pause))
 	defer func() { must(t, ss.each((*testserver.Redis).Resume)) }()
@@ -271,7 +271,7 @@ func TestReleasedIsFreeWithoutAMinority(t *testing.T) {
 	ps[1].SetMode(faultproxy.Delay(30 * time.Millisecond))
 	for i := range 10 {
 		name := fmt.Sprint("n", i)
-		h, err := a.Acquire(t.Context(), name)
+		h, err := a.Acquire(expect.Context(t), name)
 		must(t, err)
 		must(t, h.Release(t.Context()))
 		if h, err = b.TryAcquire(t.Context(), name); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestRawKeys(t *testing.T) {
@@ -22,7 +23,7 @@ func TestRawKeys(t *testing.T) {
 	}
 	must(t, c.PExpire(ctx, "n", 200*time.Millisecond).Err())
 	for _, kind := range []lock.Option{lock.WithToken(), lock.Shared(), lock.Slots(2)} {
-		h, err := l.Acquire(ctx, "n", kind, lock.MaxWait(10*time.Second))
+		h, err := l.Acquire(expect.Context(t), "n", kind, lock.MaxWait(10*time.Second))
 		must(t, err)
 		if c.Exists(ctx, "n").Val() != 1 {
 			t.Error("another library would get the lock")

@@ -39,13 +39,13 @@ func TestCleanupSparesTheNextAttempt_Long(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			a := open1(t, impatientURL(via, "quarantine=off"), lock.TTL(6*time.Second))
 			b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(6*time.Second))
-			h, err := a.Acquire(t.Context(), "warm") // so that there are connections
+			h, err := a.Acquire(expect.Context(t), "warm") // so that there are connections
 			must(t, err)
 			must(t, h.Release(t.Context()))
 			must(t, fault.begin())
 			ended := time.AfterFunc(250*time.Millisecond, func() { _ = fault.end() }) // after node_timeout
 			defer ended.Stop()
-			h, err = a.Acquire(t.Context(), "n")
+			h, err = a.Acquire(expect.Context(t), "n")
 			must(t, err)
 			for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 				second, err := b.TryAcquire(t.Context(), "n")
@@ -133,7 +133,7 @@ func TestStoppedServersTakeNoLockForThoseWhoLeft_Long(t *testing.T) {
 	const ttl = 2 * time.Second
 	a := open1(t, impatientURL(ss.addrs(), "quarantine=off"), lock.TTL(ttl))
 	b := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(ttl))
-	h, err := a.Acquire(t.Context(), "warm") // so that there are connections
+	h, err := a.Acquire(expect.Context(t), "warm") // so that there are connections
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	must(t, ss.each((*testserver.Redis).Pause))
@@ -184,7 +184,7 @@ func TestLateServersCostNoPlaceInTheQueue(t *testing.T) {
 		}
 	}
 	direct := urlOf(ss.addrs(), "quarantine=off")
-	h, err := open1(t, direct).Acquire(t.Context(), "n")
+	h, err := open1(t, direct).Acquire(expect.Context(t), "n")
 	must(t, err)
 	awaitEverywhere(t, ss)
 	ps, via := proxies(t, ss.addrs())

@@ -207,7 +207,7 @@ func TestMinHoldAboveMaxTTL(t *testing.T) {
 	must(t, tryLock(t, l, "n", lock.MinHold(7*time.Second)).Release(t.Context()))
 	must(t, admin(t, ss[0].Addr()).FlushAll(t.Context()).Err())
 	awaitEverywhere(t, ss)
-	_, err := l.Acquire(t.Context(), "n", lock.MaxWait(30*time.Second))
+	_, err := l.Acquire(expect.Context(t), "n", lock.MaxWait(30*time.Second))
 	if must(t, err); time.Since(began) < 6900*time.Millisecond {
 		t.Errorf("the lock was free after %v", time.Since(began))
 	}

@@ -34,12 +34,12 @@ func TestForgetfulServerHasNoVote_Long(t *testing.T) {
 				a := open1(t, urlOf(via, params), lock.TTL(4*time.Second))
 				b := open1(t, urlOf(ss.addrs(), params), lock.TTL(4*time.Second))
 				// All vote by now, b knows it, and a has no third server.
-				h, err := b.Acquire(t.Context(), "warm")
+				h, err := b.Acquire(expect.Context(t), "warm")
 				must(t, err)
 				must(t, h.Release(t.Context()))
 				ps[2].SetMode(faultproxy.Refuse)
 				ps[2].Cut()
-				h, err = a.Acquire(t.Context(), "n")
+				h, err = a.Acquire(expect.Context(t), "n")
 				must(t, err)
 				ps[1].SetMode(faultproxy.Refuse) // nor does it renew there, or take it anew
 				ps[1].Cut()
@@ -91,7 +91,7 @@ func TestDurableServerVotesAtOnce(t *testing.T) {
 	ss := start(t, 1, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	url := urlOf(ss.addrs(), "max_ttl=1m&quarantine=off")
 	l := open1(t, url)
-	h, err := l.Acquire(t.Context(), "n") // so that it has a mark
+	h, err := l.Acquire(expect.Context(t), "n") // so that it has a mark
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	l = open1(t, strings.Replace(url, "=off", "=on", 1))
@@ -224,13 +224,13 @@ func TestMajorityIsOfAll(t *testing.T) {
 	if _, err := a.TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrUnavailable) || !strings.Contains(err.Error(), "3 are needed") {
 		t.Errorf("with two of five servers: %v", err)
 	}
-	h, err := b.Acquire(t.Context(), "n")
+	h, err := b.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	for _, p := range ps {
 		p.SetMode(faultproxy.Pass)
 	}
-	h, err = a.Acquire(t.Context(), "n")
+	h, err = a.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 }
@@ -266,7 +266,7 @@ func TestNoToken(t *testing.T) {
 	if _, err := lock.Fenced(l, lock.FencingVolatile); !errors.Is(err, lock.ErrNoToken) || !strings.Contains(err.Error(), "redlock") {
 		t.Errorf("Fenced: %v", err)
 	}
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	if token, ok := h.Token(); ok || token != 0 {
 		t.Errorf("Token: %d, %v", token, ok)
@@ -282,7 +282,7 @@ func TestRenewalsAreFew(t *testing.T) {
 	const locks = 200
 	var held []*lock.Handle
 	for i := range locks {
-		h, err := l.Acquire(t.Context(), fmt.Sprintf("n%d", i))
+		h, err := l.Acquire(expect.Context(t), fmt.Sprintf("n%d", i))
 		must(t, err)
 		held = append(held, h)
 	}
@@ -316,7 +316,7 @@ func TestRenewalsAreFew(t *testing.T) {
 func TestBrokenLockIsFreedByItsHolder(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{})
 	l := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(12*time.Second))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	awaitEverywhere(t, ss)
 	held, err := lock.Inspect(t.Context(), l, "n")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // scenario notes how a failure of Redlock's ended, and compares it with the
@@ -32,9 +33,9 @@ func TestScenarioPause(t *testing.T) {
 	ss := start(t, 5, testserver.RedisOptions{})
 	url := urlOf(ss.addrs(), "quarantine=off")
 	a, b := open1(t, url, lock.TTL(ttl)), open1(t, url, lock.TTL(ttl))
-	h, err := a.Acquire(t.Context(), "n", lock.NoRenew()) // as one does who is stopped
+	h, err := a.Acquire(expect.Context(t), "n", lock.NoRenew()) // as one does who is stopped
 	must(t, err)
-	next, err := b.Acquire(t.Context(), "n")
+	next, err := b.Acquire(expect.Context(t), "n")
 	must(t, err)
 	_, token := h.Token()
 	if h.Err() == nil || token {
@@ -51,7 +52,7 @@ func TestScenarioClockJump(t *testing.T) {
 	url := urlOf(ss.addrs(), "max_ttl=25s&quarantine=off")
 	for _, n := range []int{1, 3} {
 		a, witness := open1(t, url), open1(t, url, lock.TTL(long))
-		h, err := a.Acquire(t.Context(), "n", lock.NoRenew(), lock.TTL(long))
+		h, err := a.Acquire(expect.Context(t), "n", lock.NoRenew(), lock.TTL(long))
 		must(t, err)
 		within(t, 5*time.Second, "all five have it", func() bool {
 			left, err := residue(t.Context(), ss.addrs(), "n")
@@ -185,7 +186,7 @@ func TestClosedWhileTheyRested(t *testing.T) {
 	l, err := New(t.Context(), clients, Options{NodeTimeout: 2 * time.Second, Quarantine: Off})
 	must(t, err)
 	defer l.Close()
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	for _, a := range admins {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // prelude is a hook that puts Lua before each script, to imitate a stricter server.
@@ -49,7 +50,7 @@ func TestScriptsCompareOnlyNumbers(t *testing.T) {
 	l, err := openWithPrelude(t, `local math = {floor = math.floor, max = function(a, b) return a > b and a or b end}`)
 	must(t, err)
 	for _, kind := range []lock.Option{lock.WithToken(), lock.Shared(), lock.WithToken()} {
-		h, err := l.Acquire(t.Context(), "n", kind, lock.MinHold(200*time.Millisecond), lock.MaxWait(10*time.Second))
+		h, err := l.Acquire(expect.Context(t), "n", kind, lock.MinHold(200*time.Millisecond), lock.MaxWait(10*time.Second))
 		must(t, err)
 		must(t, h.Extend(t.Context(), time.Minute))
 		must(t, h.Release(t.Context()))

@@ -83,7 +83,7 @@ func TestBreakOneReader(t *testing.T) {
 			t.Errorf("renewal after Break: %v", err)
 		}
 		_ = broken.Release(ctx)
-		_, err = l.Acquire(ctx, "n", lock.MaxWait(10*time.Second))
+		_, err = l.Acquire(expect.Context(t), "n", lock.MaxWait(10*time.Second))
 		must(t, err)
 	}
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func nextToken(t *testing.T, l lock.Locker) lock.Token {
 	t.Helper()
-	h, err := l.Acquire(t.Context(), "n", lock.MaxWait(20*time.Second))
+	h, err := l.Acquire(expect.Context(t), "n", lock.MaxWait(20*time.Second))
 	must(t, err)
 	token, _ := h.Token()
 	must(t, h.Release(t.Context()))

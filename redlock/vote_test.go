@@ -60,7 +60,7 @@ func TestClockThatJumpedBeforeOpenHasNoVote(t *testing.T) {
 		a := open1(t, urlOf(via, "max_ttl=25s&quarantine=off"), lock.TTL(ttl))
 		ps[2].SetMode(faultproxy.Refuse)
 		ps[2].Cut()
-		h, err := a.Acquire(t.Context(), "n"+params)
+		h, err := a.Acquire(expect.Context(t), "n"+params)
 		must(t, err)
 		must(t, ss[0].Jump(31*time.Second))
 		within(t, 5*time.Second, "the first server has let the lock go", func() bool {
@@ -86,7 +86,7 @@ func TestStepOfAllClocksLosesNothing(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{FakeClock: true})
 	l := open1(t, urlOf(ss.addrs(), "quarantine=off"), lock.TTL(30*time.Second))
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	for _, step := range []time.Duration{50 * time.Millisecond, 700 * time.Millisecond, -50 * time.Millisecond} {
 		for _, s := range ss {
@@ -111,12 +111,12 @@ func TestRollingRestartLosesNoHeldLock_Long(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	first := open1(t, urlOf(ss.addrs(), "quarantine=off"))
-	h, err := first.Acquire(t.Context(), "n") // so that they have marks
+	h, err := first.Acquire(expect.Context(t), "n") // so that they have marks
 	must(t, err)
 	must(t, h.Release(t.Context()))
 	time.Sleep(5 * time.Second)
 	l := open1(t, urlOf(ss.addrs(), "max_ttl=5s"), lock.TTL(5*time.Second))
-	h, err = l.Acquire(t.Context(), "n")
+	h, err = l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	awaitEverywhere(t, ss)
 	for i, s := range ss {
@@ -143,7 +143,7 @@ func TestHeldIsSaidWhateverAMinorityDoes(t *testing.T) {
 		ss := start(t, n, testserver.RedisOptions{})
 		ps, via := proxies(t, ss.addrs())
 		a := open1(t, urlOf(ss.addrs(), "quarantine=off"))
-		h, err := a.Acquire(t.Context(), "n")
+		h, err := a.Acquire(expect.Context(t), "n")
 		must(t, err)
 		within(t, 5*time.Second, "all have the lock", func() bool {
 			left, err := residue(t.Context(), ss.addrs(), "n")
@@ -216,7 +216,7 @@ func TestOneServerHasOneVote(t *testing.T) {
 			t.Errorf("restarted %v: the error does not say why: %v", restart, err)
 		}
 		ps[2].SetMode(faultproxy.Pass)
-		h, err := l.Acquire(t.Context(), "n")
+		h, err := l.Acquire(expect.Context(t), "n")
 		must(t, err)
 		must(t, h.Release(t.Context()))
 	}
@@ -250,7 +250,7 @@ func TestOpenTellsWhatIsAmiss(t *testing.T) {
 	if text := l.take(); !strings.Contains(text, ss[2].Addr()) {
 		t.Errorf("a server that is away: %q", text)
 	}
-	if _, err := open1(t, urlOf(ss.addrs(), "")).Acquire(t.Context(), "n", lock.MaxWait(2*time.Second)); err == nil || !strings.Contains(err.Error(), "no vote for") {
+	if _, err := open1(t, urlOf(ss.addrs(), "")).Acquire(expect.Context(t), "n", lock.MaxWait(2*time.Second)); err == nil || !strings.Contains(err.Error(), "no vote for") {
 		t.Errorf("the error of an Acquire does not say why: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ func TestStoppedWaitersDoNotHoldUpOthers(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{})
 	url := urlOf(ss.addrs(), "quarantine=off")
 	holder, live := open1(t, url), open1(t, url)
-	h, err := holder.Acquire(t.Context(), "n", lock.TTL(time.Minute))
+	h, err := holder.Acquire(expect.Context(t), "n", lock.TTL(time.Minute))
 	must(t, err)
 	awaitEverywhere(t, ss)
 	for _, id := range []string{"ONE", "TWO", "THREE"} {
@@ -52,7 +52,7 @@ func TestReplicasTellNoWaiter(t *testing.T) {
 	_, err := there.Receive(ctx)
 	must(t, err)
 	l := open1(t, urlOf(ss.addrs(), "quarantine=off"))
-	holds, err := l.Acquire(ctx, "n")
+	holds, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	waits := expect.InBackground(t, l, "n")
 	within(t, 10*time.Second, "somebody waits", func() bool { return c.Exists(ctx, "interlock:{n}:queue").Val() == 1 })

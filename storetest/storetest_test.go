@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/storetest"
 )
 
@@ -24,7 +25,7 @@ func TestStoresOnOneServerAreIsolated(t *testing.T) {
 	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
 		acquire := func(t *testing.T, s *storetest.Store, name string) {
 			// Shorter than Redlock's quarantine.
-			if _, err := s.Locker(t).Acquire(t.Context(), name, lock.WithToken(), lock.MaxWait(45*time.Second)); err != nil {
+			if _, err := s.Locker(t).Acquire(expect.Context(t), name, lock.WithToken(), lock.MaxWait(45*time.Second)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -37,7 +37,7 @@ func TestAcquire_ExistingNodes(t *testing.T) {
 
 	t.Run("a prefix with two passwords", func(t *testing.T) {
 		create(t, "/two", "", digests(zk.PermAll, "old", "new"))
-		h, err := as(t, "/two", "old").Acquire(t.Context(), "job")
+		h, err := as(t, "/two", "old").Acquire(expect.Context(t), "job")
 		must(t, err)
 		rotated := as(t, "/two", "new")
 		if _, err := rotated.TryAcquire(t.Context(), "job"); !errors.Is(err, lock.ErrHeld) {
@@ -52,7 +52,7 @@ func TestAcquire_ExistingNodes(t *testing.T) {
 	t.Run("a password that is added later", func(t *testing.T) {
 		create(t, "/later", "", digests(zk.PermAll, "old"))
 		old := as(t, "/later", "old")
-		_, err := old.Acquire(t.Context(), "job")
+		_, err := old.Acquire(expect.Context(t), "job")
 		must(t, err)
 		want := digests(zk.PermAll, "old", "new")
 		_, err = c.SetACL("/later", want, anyVersion)
@@ -62,7 +62,7 @@ func TestAcquire_ExistingNodes(t *testing.T) {
 		}
 		within(t, waitLimit, "new nodes have the new ACL", func() bool {
 			name := time.Now().Format("150405.000000")
-			_, err := old.Acquire(t.Context(), name)
+			_, err := old.Acquire(expect.Context(t), name)
 			must(t, err)
 			got, _, err := c.GetACL("/later/" + name + "~")
 			must(t, err)
@@ -72,7 +72,7 @@ func TestAcquire_ExistingNodes(t *testing.T) {
 
 	t.Run("a prefix whose digests are masked", func(t *testing.T) {
 		create(t, "/masked", "", digests(zk.PermAll&^zk.PermAdmin, "old"))
-		h, err := as(t, "/masked", "old").Acquire(t.Context(), "job")
+		h, err := as(t, "/masked", "old").Acquire(expect.Context(t), "job")
 		must(t, err)
 		must(t, h.Confirm(t.Context()))
 		must(t, h.Release(t.Context()))
@@ -80,7 +80,7 @@ func TestAcquire_ExistingNodes(t *testing.T) {
 
 	t.Run("parents of the prefix stay open to others", func(t *testing.T) {
 		as(t, "/apps/eu/billing", "billing")
-		_, err := as(t, "/apps/eu/shop", "shop").Acquire(t.Context(), "job")
+		_, err := as(t, "/apps/eu/shop", "shop").Acquire(expect.Context(t), "job")
 		must(t, err)
 		if _, _, err := c.Children("/apps/eu/billing"); !errors.Is(err, zk.ErrNoAuth) {
 			t.Errorf("another user reads the prefix: %v", err)
@@ -90,7 +90,7 @@ func TestAcquire_ExistingNodes(t *testing.T) {
 	t.Run("a queue's node keeps its data", func(t *testing.T) {
 		create(t, "/data", "", zk.WorldACL(zk.PermAll))
 		create(t, "/data/job~", "a note", zk.WorldACL(zk.PermAll))
-		h, err := as(t, "/data", "old").Acquire(t.Context(), "job", lock.WithToken())
+		h, err := as(t, "/data", "old").Acquire(expect.Context(t), "job", lock.WithToken())
 		must(t, err)
 		data, stat, err := c.Get("/data/job~")
 		must(t, err)

@@ -28,7 +28,7 @@ func TestCheckupOfAStockServer(t *testing.T) {
 		must(t, st.Close())
 	}
 	examine(1) // conf
-	_, err := lockerOn(t, z.Addrs(), Options{User: "app", Password: "other"}).Acquire(t.Context(), "n")
+	_, err := lockerOn(t, z.Addrs(), Options{User: "app", Password: "other"}).Acquire(expect.Context(t), "n")
 	must(t, err)
 	examine(2) // and the prefix, which belongs to app
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // lockerByName returns a Locker on a host name that resolves to addrs().
@@ -54,7 +55,7 @@ func TestNameMoves_Long(t *testing.T) {
 	var addr atomic.Pointer[string]
 	addr.Store(new(z.Addrs()[0]))
 	l := lockerByName(t, options(z), func() []string { return []string{*addr.Load()} })
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 
 	addr.Store(new(liar(t, func() []byte { return frame(nil) }, nil))) // it accepts connections, but no session
@@ -69,7 +70,7 @@ func TestNameMoves_Long(t *testing.T) {
 
 	addr.Store(new(separate.Addrs()[0]))
 	within(t, time.Minute, "the lock is lost", func() bool { return h.Err() != nil })
-	_, err = l.Acquire(t.Context(), "n", lock.MaxWait(time.Minute))
+	_, err = l.Acquire(expect.Context(t), "n", lock.MaxWait(time.Minute))
 	must(t, err)
 	if _, err := lockerOn(t, separate.Addrs(), options(z)).TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("on the new server: %v, want ErrHeld", err)

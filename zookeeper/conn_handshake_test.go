@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestTLSCallbackHangsOnce(t *testing.T) {
@@ -25,7 +26,7 @@ func TestTLSCallbackHangsOnce(t *testing.T) {
 	}
 	l := lockerOn(t, z.Addrs(), Options{Tick: z.Tick, TLS: config, User: "user", Password: "secret"})
 	hang.Store(true)
-	_, err = l.Acquire(t.Context(), "n", lock.MaxWait(30*time.Second))
+	_, err = l.Acquire(expect.Context(t), "n", lock.MaxWait(30*time.Second))
 	must(t, err)
 }
 

@@ -19,7 +19,7 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	const long = 60 * time.Second
 	l, st := withStore(t, []string{ways[0].Addr(), ways[1].Addr()}, options(z))
 	other := lockerOn(t, z.Addrs(), options(z))
-	held, err := other.Acquire(t.Context(), "n", lock.TTL(long))
+	held, err := other.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
 	waiter := expect.InBackground(t, l, "n", lock.TTL(long))
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })

@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // setCounter sets the counter from which the children of a node get their
@@ -75,7 +76,7 @@ func TestCounterUsedUp(t *testing.T) {
 	for i := range 12 {
 		wg.Go(func() {
 			for range 40 {
-				h, err := lockers[i%4].Acquire(t.Context(), "n", lock.TTL(ttl), lock.WithToken(), lock.MaxWait(time.Minute))
+				h, err := lockers[i%4].Acquire(expect.Context(t), "n", lock.TTL(ttl), lock.WithToken(), lock.MaxWait(time.Minute))
 				if err != nil {
 					t.Error(err)
 					return

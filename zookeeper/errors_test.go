@@ -10,6 +10,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestServerRequiresSASL(t *testing.T) {
@@ -34,7 +35,7 @@ func TestServerRequiresDigest(t *testing.T) {
 	if _, err := New(t.Context(), z.Addrs(), options(z)); !errors.Is(err, errAuthRequired) {
 		t.Errorf("without a user: got %v, want %v", err, errAuthRequired)
 	}
-	_, err := lockerOn(t, z.Addrs(), Options{Tick: z.Tick, User: "user", Password: "secret"}).Acquire(t.Context(), "n", lock.MaxWait(waitLimit))
+	_, err := lockerOn(t, z.Addrs(), Options{Tick: z.Tick, User: "user", Password: "secret"}).Acquire(expect.Context(t), "n", lock.MaxWait(waitLimit))
 	must(t, err)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestBreakFreesAReleasedLock(t *testing.T) {
@@ -15,7 +16,7 @@ func TestBreakFreesAReleasedLock(t *testing.T) {
 	other := lockerOn(t, z.Addrs(), options(z))
 	for name, kind := range kinds {
 		l := lockerOn(t, z.Addrs(), options(z))
-		h, err := l.Acquire(t.Context(), name, kind, lock.TTL(2*time.Minute), lock.MinHold(time.Minute), lock.Owner("cron"))
+		h, err := l.Acquire(expect.Context(t), name, kind, lock.TTL(2*time.Minute), lock.MinHold(time.Minute), lock.Owner("cron"))
 		must(t, err)
 		must(t, h.Release(t.Context()))
 		must(t, l.Close())
@@ -55,7 +56,7 @@ func TestAbandonedSessionEndsWithMinHold_Long(t *testing.T) {
 	for _, addr := range z.Addrs() { // the leader and the followers
 		began := time.Now()
 		abandon(addr, map[string]time.Duration{addr: keep})
-		_, err := other.Acquire(t.Context(), addr, lock.MaxWait(30*time.Second))
+		_, err := other.Acquire(expect.Context(t), addr, lock.MaxWait(30*time.Second))
 		must(t, err)
 		if took := time.Since(began); took < keep {
 			t.Errorf("the lock was free after %v of %v", took, keep)

@@ -38,7 +38,7 @@ func TestWholeStoreAway_Long(t *testing.T) {
 		for n := range names {
 			wg.Go(func() {
 				for ctx.Err() == nil {
-					h, err := l.Acquire(ctx, fmt.Sprint("n", n), lock.TTL(shortTTL))
+					h, err := l.Acquire(ctx, fmt.Sprint("n", n), lock.TTL(shortTTL)) // no deadline: stop ends it
 					if err != nil {
 						if ctx.Err() == nil {
 							t.Errorf("Acquire: %v", err)
@@ -124,9 +124,9 @@ func TestWaitInSilence_Long(t *testing.T) {
 	p := proxyTo(t, z)
 	const long = 16 * time.Second
 	l, other := lockerOn(t, []string{p.Addr()}, options(z)), lockerOn(t, z.Addrs(), options(z))
-	held, err := other.Acquire(t.Context(), "n", lock.TTL(long))
+	held, err := other.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(expect.Context(t))
 	defer cancel()
 	got := make(chan error, 1)
 	go func() {
@@ -151,11 +151,11 @@ func TestWaiterBackFromPartition_Long(t *testing.T) {
 	p := proxyTo(t, z)
 	const long = 6 * time.Second
 	l, other := lockerOn(t, []string{p.Addr()}, options(z)), lockerOn(t, z.Addrs(), options(z))
-	held, err := other.Acquire(t.Context(), "n", lock.TTL(long))
+	held, err := other.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
 	got := make(chan error, 1)
 	go func() {
-		h, err := l.Acquire(t.Context(), "n", lock.TTL(long))
+		h, err := l.Acquire(expect.Context(t), "n", lock.TTL(long))
 		if err == nil {
 			err = h.Release(t.Context())
 		}
@@ -218,7 +218,7 @@ func TestGoesFarAway_Long(t *testing.T) {
 	p := proxyTo(t, z)
 	const long = 6 * time.Second
 	l := lockerOn(t, []string{p.Addr()}, options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(long))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
 	p.SetMode(faultproxy.Delay(400 * time.Millisecond))
 	select {
@@ -269,7 +269,7 @@ func TestSessionsAfterRestarts_Long(t *testing.T) {
 	const long = 120 * time.Second // so that none ends by itself during the test
 	l := lockerOn(t, z.Addrs(), options(z))
 	for i := range 5 {
-		h, err := l.Acquire(t.Context(), fmt.Sprint("before", i), lock.TTL(long))
+		h, err := l.Acquire(expect.Context(t), fmt.Sprint("before", i), lock.TTL(long))
 		must(t, err)
 		must(t, z.Kill())
 		got := expect.InBackground(t, l, fmt.Sprint("meanwhile", i), lock.TTL(long))
@@ -292,12 +292,12 @@ func TestWatchesOfWhoGaveUp(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	holder, l := lockerOn(t, z.Addrs(), options(z)), lockerOn(t, z.Addrs(), options(z))
-	warm, err := l.Acquire(t.Context(), "warm", lock.TTL(ttl))
+	warm, err := l.Acquire(expect.Context(t), "warm", lock.TTL(ttl))
 	must(t, err)
 	most := 0
 	for i := range 20 {
 		name := fmt.Sprint("n", i)
-		h, err := holder.Acquire(t.Context(), name, lock.TTL(ttl))
+		h, err := holder.Acquire(expect.Context(t), name, lock.TTL(ttl))
 		must(t, err)
 		defer func() { must(t, h.Release(context.WithoutCancel(t.Context()))) }()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)

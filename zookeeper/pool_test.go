@@ -10,6 +10,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ulid"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // A session that ends with more than jute.maxbuffer of paths leaves a log that the server
@@ -37,7 +38,7 @@ func TestServerRestartsAfterManyLocksExpire(t *testing.T) {
 	}
 	must(t, z.Kill())
 	must(t, z.Restart())
-	_, err := lockerOn(t, z.Addrs(), options(z)).Acquire(t.Context(), "n", lock.MaxWait(time.Minute))
+	_, err := lockerOn(t, z.Addrs(), options(z)).Acquire(expect.Context(t), "n", lock.MaxWait(time.Minute))
 	must(t, err)
 }
 
@@ -48,7 +49,7 @@ func TestContainersAndExtraSessionsAreRemoved(t *testing.T) {
 	before := figure(t, z, "zk_znode_count")
 	var held []*lock.Handle
 	for i := range 400 {
-		h, err := l.Acquire(t.Context(), fmt.Sprint(i, strings.Repeat("/", 500)))
+		h, err := l.Acquire(expect.Context(t), fmt.Sprint(i, strings.Repeat("/", 500)))
 		must(t, err)
 		held = append(held, h)
 	}
@@ -105,7 +106,7 @@ func TestOneConnectionIsEnough(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Tick: 2 * time.Second, Settings: []string{"maxClientCnxns=1"}})
 	l := lockerOn(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(20*time.Second), lock.MaxWait(30*time.Second))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(20*time.Second), lock.MaxWait(30*time.Second))
 	must(t, err)
 	_, err = lock.Inspect(t.Context(), l, "n")
 	must(t, err)

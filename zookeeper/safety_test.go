@@ -345,7 +345,7 @@ func TestBrokenLockKeepsOthersOutUntilItsRelease(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{})
 	l := lockerOn(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), t.Name(), lock.TTL(ttl), lock.MinHold(ttl))
+	h, err := l.Acquire(expect.Context(t), t.Name(), lock.TTL(ttl), lock.MinHold(ttl))
 	must(t, err)
 	held, err := lock.Inspect(t.Context(), l, t.Name())
 	must(t, err)
@@ -388,7 +388,7 @@ func TestInspectBesideFourTTLs(t *testing.T) {
 	l, st := withStore(t, z.Addrs(), options(z))
 	for i := range maxClasses {
 		name := t.Name() + strconv.Itoa(i)
-		h, err := l.Acquire(t.Context(), name, lock.TTL(ttl+time.Second+time.Duration(i)*200*time.Millisecond))
+		h, err := l.Acquire(expect.Context(t), name, lock.TTL(ttl+time.Second+time.Duration(i)*200*time.Millisecond))
 		must(t, err)
 		defer func() { must(t, h.Release(t.Context())) }()
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // A connection that is cut for a short time loses no lock.
@@ -24,7 +25,7 @@ func TestBlipIsSurvived(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	c, p := admin(t, z), proxyTo(t, z)
 	l := lockerOn(t, []string{p.Addr()}, options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	queue := "/interlock/n~"
 	before := childrenOf(t, c, queue)
@@ -49,7 +50,7 @@ func TestCutEndsTrustFirst(t *testing.T) {
 	p := proxyTo(t, z)
 	l, other := lockerOn(t, []string{p.Addr()}, options(z)), lockerOn(t, z.Addrs(), options(z))
 	const long = 6 * time.Second
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(long))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
 	type grant struct {
 		h   *lock.Handle
@@ -58,7 +59,7 @@ func TestCutEndsTrustFirst(t *testing.T) {
 	}
 	got := make(chan grant, 1)
 	go func() {
-		next, err := other.Acquire(t.Context(), "n", lock.TTL(ttl))
+		next, err := other.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 		got <- grant{next, err, h.Err()}
 	}()
 	p.SetMode(faultproxy.Blackhole)
@@ -82,7 +83,7 @@ func TestCutEndsTrustFirst(t *testing.T) {
 		t.Fatalf("waited %v for the other to have the lock", 2*long)
 	}
 	p.SetMode(faultproxy.Pass)
-	again, err := l.Acquire(t.Context(), "n", lock.TTL(long))
+	again, err := l.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
 	must(t, again.Release(t.Context()))
 }
@@ -93,7 +94,7 @@ func TestExpiredFromOutside(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	l, st := withStore(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	s := sessionOf(t, st, ttl)
 	expire(t, z.Addrs()[0], s)
@@ -110,7 +111,7 @@ func TestExpiredFromOutside(t *testing.T) {
 	if !errors.As(h.Err(), &loss) || loss.Cause != lock.CauseSessionEnded {
 		t.Errorf("%v, want the cause %v", h.Err(), lock.CauseSessionEnded)
 	}
-	again, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
+	again, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	must(t, again.Release(t.Context()))
 }
@@ -167,7 +168,7 @@ func TestDataWiped(t *testing.T) {
 		must(t, c.Delete("/ahead", -1))
 	}
 	l, st := withStore(t, z.Addrs(), options(z))
-	h, err := l.Acquire(t.Context(), "n", lock.TTL(ttl))
+	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	s := sessionOf(t, st, ttl)
 	waiter := make(chan error, 1)

@@ -20,7 +20,7 @@ func TestWaitedLockOnAStockServer_Long(t *testing.T) {
 	first, next := lockerOn(t, z.Addrs(), Options{}), lockerOn(t, []string{p.Addr()}, Options{})
 	waiters := make(map[*lock.Handle]<-chan *lock.Handle)
 	for name, kind := range kinds {
-		h, err := first.Acquire(t.Context(), name)
+		h, err := first.Acquire(expect.Context(t), name)
 		must(t, err)
 		waiters[h] = expect.InBackground(t, next, name, kind)
 	}
@@ -60,7 +60,7 @@ func TestTTLLimitsOfAStockServer_Long(t *testing.T) {
 		return l
 	}
 	first, next, cron := open("ttl=12s"), open("ttl=12s"), open("ttl=12s&min_hold=5m")
-	job, err := cron.Acquire(t.Context(), "job")
+	job, err := cron.Acquire(expect.Context(t), "job")
 	must(t, err)
 	must(t, job.Release(t.Context()))
 	defer func() {
@@ -70,7 +70,7 @@ func TestTTLLimitsOfAStockServer_Long(t *testing.T) {
 		}
 		must(t, lock.Break(t.Context(), first, all[0])) // or Close would wait for it
 	}()
-	h, err := first.Acquire(t.Context(), "n")
+	h, err := first.Acquire(expect.Context(t), "n")
 	must(t, err)
 	got := expect.InBackground(t, next, "n")
 	time.Sleep(h.TTL() + z.Tick)

@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 const hard = "pa:ss/@é#?"
@@ -37,7 +38,7 @@ func TestUsers(t *testing.T) {
 	addr := z.Addrs()[0]
 	l, err := lock.Open(t.Context(), login(addr, hard, "/app"))
 	must(t, err)
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	if _, _, err := admin(t, z).Children("/app/n~"); !errors.Is(err, zk.ErrNoAuth) {
 		t.Errorf("everybody may read the queue: %v", err)
@@ -81,7 +82,7 @@ func TestPrefixIsMade(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			h, err := l.Acquire(t.Context(), "n")
+			h, err := l.Acquire(expect.Context(t), "n")
 			if err == nil {
 				err = h.Release(t.Context())
 			}
@@ -108,7 +109,7 @@ func TestUserSurvivesReconnects_Long(t *testing.T) {
 	o := options(z)
 	o.Prefix, o.User, o.Password = "/app", "user", hard
 	l := lockerOn(t, []string{p.Addr()}, o)
-	held, err := l.Acquire(t.Context(), "held", lock.TTL(ttl))
+	held, err := l.Acquire(expect.Context(t), "held", lock.TTL(ttl))
 	must(t, err)
 	random := rand.New(rand.NewPCG(7, 7))
 	for i := range 20 {
@@ -150,7 +151,7 @@ func TestTLS(t *testing.T) {
 	addr := z.Addrs()[0]
 	l, err := lock.Open(t.Context(), "zookeepers://"+addr+"?tick=200ms&ca="+url.QueryEscape(z.Certs().CA), lock.TTL(ttl))
 	must(t, err)
-	h, err := l.Acquire(t.Context(), "n")
+	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
 	must(t, h.Extend(t.Context(), ttl))
 	must(t, h.Release(t.Context()))

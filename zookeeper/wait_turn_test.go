@@ -19,13 +19,13 @@ func TestWaiterThatWonKeepsTheLock(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	first, second, third := lockerOn(t, z.Addrs(), options(z)), lockerOn(t, z.Addrs(), options(z)), lockerOn(t, z.Addrs(), options(z))
-	held, err := first.Acquire(t.Context(), "n")
+	held, err := first.Acquire(expect.Context(t), "n")
 	must(t, err)
 	won, got := expect.InBackground(t, second, "n"), make(chan error, 1)
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
 	time.Sleep(2 * markDelay) // and says so
 	go func() {
-		_, err := third.Acquire(t.Context(), "n")
+		_, err := third.Acquire(expect.Context(t), "n")
 		got <- err
 	}()
 	within(t, waitLimit, "two wait", func() bool { return watches(t, z) == 2 })

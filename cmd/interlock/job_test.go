@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // drainingWorker answers SIGTERM by draining until its input ends.
@@ -19,7 +20,7 @@ const drainingWorker = `sh -c 'exec 2>/dev/null; trap "trap \"\" TERM; echo drai
 
 func mustBeHeld(t *testing.T, l lock.Locker, name string) {
 	t.Helper()
-	if _, err := l.Acquire(t.Context(), name, lock.MaxWait(time.Second)); err == nil {
+	if _, err := l.Acquire(expect.Context(t), name, lock.MaxWait(time.Second)); err == nil {
 		t.Fatal("a rival got the lock")
 	}
 	if _, err := l.TryAcquire(t.Context(), name); !errors.Is(err, lock.ErrHeld) {

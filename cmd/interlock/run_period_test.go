@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -67,7 +68,7 @@ func TestRunOncePer_RecordInTheFuture(t *testing.T) {
 		warns bool
 	}{{24 * time.Hour, false}, {72 * time.Hour, true}} {
 		at := time.Now().Add(c.ahead).Truncate(24 * time.Hour)
-		if err := once.Do(t.Context(), l, "n", at, func(context.Context, once.Run) error { return nil }); err != nil {
+		if err := once.Do(expect.Context(t), l, "n", at, func(context.Context, once.Run) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		code, stderr := run(t, url, daily(firstDay, "false", "-q")...)

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/memory"
 )
 
@@ -107,7 +108,7 @@ func TestBreakOfSlots(t *testing.T) {
 	defer l.Close()
 	var had []*lock.Handle
 	for range 3 {
-		h, err := l.Acquire(t.Context(), "n", lock.Slots(3), lock.TTL(6*time.Second))
+		h, err := l.Acquire(expect.Context(t), "n", lock.Slots(3), lock.TTL(6*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/child"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestTicket_Mistakes(t *testing.T) {
@@ -57,7 +58,7 @@ func TestAcquire_PrintsOnlyTheTicket(t *testing.T) {
 	if out, errOut, code := look(t, "acquire", "--url", url, "--for=1h", "-q", "-E=9", "n"); code != 9 || out+errOut != "" {
 		t.Errorf("held: exit code %d, output %q", code, out+errOut)
 	}
-	if _, err := lock.Resume(t.Context(), rival(t, url), ticket); err != nil {
+	if _, err := lock.Resume(expect.Context(t), rival(t, url), ticket); err != nil {
 		t.Fatal(err)
 	}
 	startLogged(t, url, "--ticket", ticket, "--wait=forever", "--", "true").says("waiting for the ticket: ")

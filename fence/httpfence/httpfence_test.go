@@ -125,7 +125,7 @@ func TestTransport(t *testing.T) {
 		text, err := io.ReadAll(res.Body)
 		return res.StatusCode, string(text), err
 	}
-	h, err := l.Acquire(t.Context(), "a", lock.WithToken())
+	h, err := l.Acquire(expect.Context(t), "a", lock.WithToken())
 	must(t, err)
 	token, _ := h.Token()
 	if code, text, err := get(h.Context(), "?sku=a"); err != nil || code != 200 || text != token.String() {

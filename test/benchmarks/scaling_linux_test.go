@@ -56,7 +56,7 @@ func TestScaling(t *testing.T) {
 			defer cancel()
 			together(callers, func(n int) {
 				for name := fmt.Sprint("pair:", n); ctx.Err() == nil; pairs.Add(1) {
-					h, err := l.Acquire(t.Context(), name)
+					h, err := l.Acquire(t.Context(), name) // no deadline: its cost would be measured
 					if err != nil {
 						t.Error(err)
 						return
@@ -69,7 +69,7 @@ func TestScaling(t *testing.T) {
 			held := make([]*lock.Handle, locks)
 			together(callers, func(n int) {
 				for i := n; i < locks; i += callers {
-					h, err := l.Acquire(t.Context(), fmt.Sprint("held:", i))
+					h, err := l.Acquire(t.Context(), fmt.Sprint("held:", i)) // no deadline: its cost would be measured
 					if err != nil {
 						t.Error(err)
 						return

@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/memory"
 )
 
@@ -154,7 +155,7 @@ func TestStoppedWriterDoesNotBlockTheNext(t *testing.T) {
 		locker, err := lock.New(memory.NewStore())
 		must(t, err)
 		defer locker.Close()
-		h, err := locker.Acquire(t.Context(), "r", lock.TTL(3*time.Second))
+		h, err := locker.Acquire(expect.Context(t), "r", lock.TTL(3*time.Second))
 		must(t, err)
 		if w.write(h.Context(), token, func() { must(t, w.raise(t, token+1)) }) == nil {
 			t.Error("the stopped writer committed after the next holder")

@@ -65,7 +65,7 @@ func TestLeaseOnce_FormerPrimaryAnswersReads(t *testing.T) {
 	storage, key := &formerPrimary{records: newRecords(time.Microsecond)}, lease.SuccessKey("", "job")
 	l, runs := leaseLocker(t, storage), 0
 	run := func(period int64) {
-		expect.OK(t, once.Do(t.Context(), l, "job", time.Unix(period, 0), func(context.Context, once.Run) error { runs++; return nil }))
+		expect.OK(t, once.Do(expect.Context(t), l, "job", time.Unix(period, 0), func(context.Context, once.Run) error { runs++; return nil }))
 	}
 	run(1)
 	first, err := storage.Read(t.Context(), []string{key})

@@ -118,15 +118,15 @@ func readersAndWriter(t *testing.T, o torture.Options) string {
 	var lockers [6]lock.Locker // the last is the writer's
 	for i := range lockers {
 		lockers[i] = open(t, o.URL)
-		h, err := lockers[i].Acquire(t.Context(), "readers") // the first takes longer: it connects
+		h, err := lockers[i].Acquire(expect.Context(t), "readers") // the first takes longer: it connects
 		must(t, err)
 		must(t, h.Release(t.Context()))
 	}
 	// So does the first wait, on a store that has connections for those who wait.
-	first, err := lockers[0].Acquire(t.Context(), "readers")
+	first, err := lockers[0].Acquire(expect.Context(t), "readers")
 	must(t, err)
 	time.AfterFunc(300*time.Millisecond, func() { _ = first.Release(context.WithoutCancel(t.Context())) })
-	second, err := lockers[5].Acquire(t.Context(), "readers")
+	second, err := lockers[5].Acquire(expect.Context(t), "readers")
 	must(t, err)
 	must(t, second.Release(t.Context()))
 	// Holds are so long that no stall of the writer's request lets a reader pass it too

@@ -225,7 +225,7 @@ func TestLeft(t *testing.T) {
 	defer l.Close()
 	st := newStorm(Options{TTL: 100 * time.Millisecond}, l.Guarantees())
 	st.history.holds = []*hold{{name: "a"}, {name: "b"}}
-	_, err = l.Acquire(t.Context(), st.prefix+"b")
+	_, err = l.Acquire(expect.Context(t), st.prefix+"b")
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()

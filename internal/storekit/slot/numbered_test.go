@@ -151,7 +151,7 @@ func TestLargestSemaphore(t *testing.T) {
 	if _, err := l.TryAcquire(t.Context(), "pool", all); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("a full semaphore: %v, want ErrHeld", err)
 	}
-	if _, err := l.Acquire(t.Context(), "pool", lock.Slots(slot.MaxNumbered+1)); !errors.Is(err, lock.ErrUnsupported) {
+	if _, err := l.Acquire(expect.Context(t), "pool", lock.Slots(slot.MaxNumbered+1)); !errors.Is(err, lock.ErrUnsupported) {
 		t.Errorf("too many slots: %v, want ErrUnsupported", err)
 	}
 }
@@ -159,7 +159,7 @@ func TestLargestSemaphore(t *testing.T) {
 func TestSlotIsLostWithEitherLock(t *testing.T) {
 	for _, name := range []string{"pool", slot.Name("pool", 0)} {
 		s := &store{Store: memory.NewStore()}
-		h, err := open(t, s).Acquire(t.Context(), "pool", lock.Slots(2))
+		h, err := open(t, s).Acquire(expect.Context(t), "pool", lock.Slots(2))
 		expect.OK(t, err)
 		s.Break(name)
 		if !errors.Is(h.Err(), lock.ErrLost) {
@@ -174,7 +174,7 @@ func TestFirstWaiterDoesNotBlockOthers(t *testing.T) {
 	acquire := func(n int, opts ...lock.Option) <-chan error {
 		l, done := open(t, &store{Store: locks, noShared: true}), make(chan error, 1)
 		go func() {
-			_, err := l.Acquire(t.Context(), "pool", append(opts, lock.Slots(n))...)
+			_, err := l.Acquire(expect.Context(t), "pool", append(opts, lock.Slots(n))...)
 			done <- err
 		}()
 		return done

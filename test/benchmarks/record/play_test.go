@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // place is where a library finds its store.
@@ -99,7 +100,7 @@ func (c *cell) user(name string, ttl time.Duration) *user {
 	if err != nil {
 		c.t.Fatalf("open a client: %v", err)
 	}
-	h, err := u.client.take(c.t.Context(), "warm-up-"+rand.Text())
+	h, err := u.client.take(expect.Context(c.t), "warm-up-"+rand.Text())
 	if err == nil {
 		err = h.release(c.t.Context())
 	}

@@ -34,7 +34,7 @@ func holdInChild() {
 	if err != nil {
 		panic(err)
 	}
-	h, err := c.take(context.Background(), o.Name)
+	h, err := c.take(context.Background(), o.Name) // no deadline: the test kills this process
 	if err != nil {
 		panic(err)
 	}
