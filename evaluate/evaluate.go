@@ -1,12 +1,33 @@
-// Package evaluate benchmarks several Lockers with the same workload, and reports the
-// results beside their guarantees. The command interlock bench runs it.
+// Package evaluate runs the same benchmark on several lock stores, and reports the results
+// beside each store's guarantees. The command interlock bench does the same for URLs.
 //
-//	report, err := evaluate.Compare(ctx, map[string]lock.Locker{"redis": a, "etcd": b}, evaluate.Options{})
-//	…
+// Open two Lockers on each store. The second one, the peer, stands for another process:
+//
+//	lockers, peers := map[string]lock.Locker{}, map[string]lock.Locker{}
+//	for name, url := range urls {
+//		for _, set := range []map[string]lock.Locker{lockers, peers} {
+//			locker, err := lock.Open(ctx, url)
+//			if err != nil {
+//				return err
+//			}
+//			defer locker.Close()
+//			set[name] = locker
+//		}
+//	}
+//	report, err := evaluate.Compare(ctx, lockers, evaluate.Options{Peers: peers})
+//	if err != nil {
+//		return err
+//	}
 //	fmt.Print(report)
 //
-// The Lockers take turns, in rounds, so that other load on the machine affects them alike.
-// Compare ratios, not absolute times, and only between Lockers whose guarantees you accept.
+// Without a peer, the figures for contention describe the queue within one Locker, and can
+// be far better than those between processes. The report says so.
+//
+// The stores take turns, so that other load on the machine affects them alike. Compare
+// ratios, not absolute times, and only between stores whose guarantees you accept. The
+// [guide] explains the report's columns.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md#compare-stores
 package evaluate
 
 import (
@@ -16,6 +37,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -36,9 +58,10 @@ type Options struct {
 	// Prefix begins the names of all locks. If empty, it is "evaluate/" and a random text.
 	Prefix string
 
-	// Peers are second Lockers on the same stores, under the same names. Hand-off and
-	// contention are measured between the two. Without a peer they are measured between
-	// goroutines of one Locker, which queue locally before they ask the store.
+	// Peers has a second Locker on each store, under the same key as the first. Hand-off
+	// and contention are measured between the two. Without a peer they are measured between
+	// goroutines of one Locker, which queue locally before they ask the store, and
+	// [Report.String] says so.
 	Peers map[string]lock.Locker
 
 	// Kill, if not nil, starts a process that holds the lock name, and returns a function
@@ -60,13 +83,13 @@ type Result struct {
 	Guarantees lock.Guarantees
 	TTL        time.Duration
 
-	P50, P99   time.Duration // of an uncontended pair by one caller
+	P50, P99   time.Duration // the median and 99th percentile of one caller's pairs, without contention
 	Many       float64       // pairs a second by Options.Callers, each with its own name
 	OneName    float64       // pairs a second by Options.Callers that all want one name
-	Jain       float64       // Jain's fairness index among those: 1, or 1/Callers if one had every turn
-	LongestOne time.Duration // the longest wait among those
-	HandOff    time.Duration // from the start of Release to the return of a waiter's Acquire, the median
-	Recovery   time.Duration // from a holder's death to the grant to a waiter
+	Jain       float64       // Jain's fairness index of OneName: 1 if all had equal turns, 1/Callers if one had all
+	LongestOne time.Duration // the longest wait of a caller in OneName
+	HandOff    time.Duration // the median time from the start of Release to the return of a waiter's Acquire
+	Recovery   time.Duration // the time from a holder's death until a waiter has the lock; needs Options.Kill
 
 	Failed error // the last error; what could not be measured is 0
 
@@ -98,9 +121,12 @@ type Turn struct {
 	From, To time.Duration // since the start of the sample
 }
 
-// Compare runs the workload on each Locker. It returns an error for bad Options and when
-// ctx ends; a Locker's own errors are in its Result. It leaves no lock behind, and closes no
-// Locker. Options of a Locker that prolong a lock, such as MinHold, distort the results.
+// Compare runs the benchmark on each Locker. Set Options.Peers, or it does not measure
+// contention between processes.
+//
+// It returns an error only for invalid arguments and when ctx ends. A Locker's own errors
+// are in Result.Failed. Compare leaves no lock behind, and closes no Locker. Options that
+// prolong a lock, such as MinHold, distort the results.
 func Compare(ctx context.Context, lockers map[string]lock.Locker, o Options) (*Report, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("evaluate: %w: nil context", lock.ErrInvalid)
@@ -110,6 +136,11 @@ func Compare(ctx context.Context, lockers map[string]lock.Locker, o Options) (*R
 	if err := o.check(lockers); err != nil {
 		return nil, err
 	}
+	// A Locker is no peer of itself, and the report must say that it had none.
+	o.Peers = maps.Clone(o.Peers)
+	maps.DeleteFunc(o.Peers, func(name string, peer lock.Locker) bool {
+		return reflect.ValueOf(peer).Comparable() && peer == lockers[name]
+	})
 	progress := func(what string) {
 		if o.Progress != nil && ctx.Err() == nil {
 			o.Progress(what)

@@ -183,3 +183,46 @@ func TestTwoHoldersAreReported(t *testing.T) {
 		}
 	})
 }
+
+func TestReport_NamesLockersWithoutPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		open := func(s *memory.Store) lock.Locker {
+			l, err := lock.New(slowStore{s, lock.FencingNone})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = l.Close() })
+			return l
+		}
+		type uncomparable struct {
+			lock.Locker
+			_ []int
+		}
+		one, two := memory.NewStore(), memory.NewStore()
+		lockers := map[string]lock.Locker{"a": open(one), "b": uncomparable{Locker: open(two)}}
+		a, b := open(one), uncomparable{Locker: open(two)}
+		for _, c := range []struct {
+			peers map[string]lock.Locker
+			want  string
+		}{
+			{map[string]lock.Locker{"a": a, "b": b}, ""},
+			{nil, "a, b"},
+			{map[string]lock.Locker{"a": a, "B": b}, "b"},
+			{map[string]lock.Locker{"a": nil, "b": b}, "a"},
+			{map[string]lock.Locker{"a": lockers["a"], "b": b}, "a"},
+		} {
+			given := len(c.peers)
+			r, err := Compare(t.Context(), lockers, Options{Rounds: 1, For: 5 * time.Millisecond, Callers: 2, Peers: c.peers})
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, note, _ := strings.Cut(r.String(), "No peer for ")
+			if got, _, _ := strings.Cut(note, ":"); got != c.want {
+				t.Errorf("the report says that %q had no peer, want %q:\n%v", got, c.want, r)
+			}
+			if len(c.peers) != given {
+				t.Error("Compare changed the caller's map of peers")
+			}
+		}
+	})
+}

@@ -25,12 +25,22 @@ func TestOneHolder(t *testing.T) {
 }
 
 func TestCompare(t *testing.T) {
-	quick := evaluate.Options{Rounds: 1, For: 50 * time.Millisecond, Callers: 4}
-	report, err := evaluate.Compare(t.Context(), storetest.Lockers(t), quick)
+	lockers, peers := map[string]lock.Locker{}, map[string]lock.Locker{}
+	for _, kind := range storetest.All() {
+		s := storetest.Start(t, kind)
+		lockers[string(kind)], peers[string(kind)] = s.Locker(t), s.Locker(t)
+	}
+	quick := evaluate.Options{Peers: peers, Rounds: 1, For: 50 * time.Millisecond, Callers: 4}
+	report, err := evaluate.Compare(t.Context(), lockers, quick)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("\n%v", report)
+	for _, r := range report.Results {
+		if r.Failed != nil {
+			t.Errorf("%s: %v", r.Name, r.Failed)
+		}
+	}
 }
 
 func TestLostLock(t *testing.T) {

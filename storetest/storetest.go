@@ -14,7 +14,12 @@
 //  3. a container in a local Docker engine, through testcontainers-go.
 //
 // INTERLOCK_SERVERS=env, process or container allows only that source. A store that cannot
-// start fails the test; nothing is skipped. docs/testing.md lists all settings.
+// start fails the test; nothing is skipped. The [guide] lists all settings.
+//
+// The servers that it starts are local and not replicated, so they show nothing of a
+// failover or of your network's latency.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md
 package storetest
 
 import (
@@ -69,8 +74,11 @@ func Run(t *testing.T, test func(t *testing.T, s *Store), kinds ...Kind) {
 	}
 }
 
-// Lockers starts each of kinds, or all five if none is given, and returns a Locker for
-// each by its name, as [github.com/interlock-go/lock/evaluate.Compare] takes them.
+// Lockers starts each of kinds, or all five if none is given, and returns one Locker for
+// each, under the name of its Kind.
+//
+// Each call gives separate locks. So for Lockers that compete, such as the peers that
+// package evaluate needs, call [Start] once and [Store.Locker] twice.
 func Lockers(t testing.TB, kinds ...Kind) map[string]lock.Locker {
 	t.Helper()
 	lockers := make(map[string]lock.Locker)
