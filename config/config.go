@@ -1,17 +1,40 @@
-// Package config opens the Lockers that a service's configuration describes. Each entry
-// has a name of your choice, the URL of its store, and a purpose: how much harm a second
-// holder would do. In YAML:
+// Package config opens the Lockers that a service's configuration describes, so that you
+// can change stores without changing code. Each entry has a name of your choice, the URL of
+// its store, and a purpose, which says how much harm a second holder would do:
 //
 //	lockers:
 //	  reports:
-//	    url: redis://cache:6379
+//	    url: redis://cache:6379?ttl=15s
 //	    purpose: efficiency
 //	  inventory:
 //	    url: etcd://e1:2379,e2:2379,e3:2379
 //	    purpose: correctness
 //
-// A service whose code and configuration disagree does not start: Set.Locker returns
-// only entries for efficiency, and Set.Fenced only those for correctness.
+// Import the packages of your stores, or lock/all. Then decode the file into a [Config],
+// and call its method Open:
+//
+//	var c config.Config
+//	decoder := yaml.NewDecoder(file) // go.yaml.in/yaml/v3, which also reads JSON
+//	decoder.KnownFields(true)
+//	if err := decoder.Decode(&c); err != nil {
+//		return err
+//	}
+//	set, err := c.Open(ctx)
+//	if err != nil {
+//		return err
+//	}
+//	defer set.Close()
+//	reports, err := set.Locker("reports") // for correctness: set.Fenced("inventory")
+//
+// Make your decoder refuse unknown keys, as above, or with DisallowUnknownFields in
+// encoding/json. Otherwise it silently drops a misspelt key, or a ttl that stands beside
+// the URL instead of in it. The [guide] has a complete loader.
+//
+// Config, [Entry] and [Set] are aliases, so their comments list their fields and methods.
+// Only their names in package lock are deprecated.
+//
+// [guide]:
+// https://github.com/interlock-go/lock/blob/main/docs/urls.md#swap-stores-by-config
 //
 //nolint:staticcheck // package lock cannot import this one, so the types are declared under their deprecated names
 package config
@@ -21,17 +44,50 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// Config is the part of a service's configuration that describes its Lockers: its field
-// Lockers maps names to entries. [lock.Config.Open] opens them all, and returns a [Set].
+// Config is the part of a service's configuration that describes its Lockers. It has one
+// field, whose key in YAML and JSON is "lockers":
+//
+//	Lockers map[string]Entry // by names of your choice
+//
+// Its method Open opens the Lockers of all entries:
+//
+//	func (c Config) Open(ctx context.Context, opts ...lock.SetupOption) (*Set, error)
+//
+// Entries with equal URLs share one Locker. opts apply to every Locker, and override the
+// parameters of the URLs.
+//
+// Open returns lock.ErrInvalid for a mistake in an entry, lock.ErrNoToken if a store's
+// fencing level is too low for its entry, and lock.ErrUnsupported if a store lacks a
+// required kind of lock. It also returns the errors of [lock.Open]. The error names every
+// entry that has a fault, and nothing is left open.
 type Config = lock.Config
 
-// Entry describes one Locker: its URL, its Purpose and, for correctness, the lowest level
-// of Fencing that it accepts (by default lock.FencingConsensus). Shared and Slots require
-// read-write locks and semaphores of the store.
+// Entry describes one Locker. The keys in YAML and JSON are its fields' names in lower
+// case:
+//
+//	URL     Secret       // as for lock.Open, with settings such as ttl as parameters
+//	Purpose Purpose      // Efficiency or Correctness; required
+//	Fencing lock.Fencing // for Correctness, the lowest level to accept; consensus by default
+//	Shared  bool         // for Efficiency, require a store with read-write locks
+//	Slots   bool         // for Efficiency, require a store with semaphores
+//
+// Shared and Slots only make Open refuse an unsuitable store. They do not change the kind
+// of lock that a call takes.
 type Entry = lock.LockerConfig
 
-// Set is the opened Lockers of a Config. Its methods [lock.Set.Locker], [lock.Set.Fenced]
-// and [lock.Set.Close] may be called from many goroutines at once.
+// Set has the opened Lockers of a [Config]. Its methods may be called from many goroutines
+// at once:
+//
+//	func (s *Set) Locker(name string) (lock.Locker, error)
+//	func (s *Set) Fenced(name string) (*lock.FencedLocker, error)
+//	func (s *Set) Close() error
+//
+// Locker returns an entry for [Efficiency], and Fenced an entry for [Correctness]. Both
+// return lock.ErrInvalid if there is no such entry, or if it has the other purpose. Call
+// them at start-up, so that a service whose code and configuration disagree does not start.
+//
+// Close closes all Lockers at the same time, and joins their errors. Close the Set, not its
+// Lockers, since entries may share one.
 type Set = lock.Set
 
 // Secret is a text, such as a URL with its password, that prints as xxxxx.

@@ -94,11 +94,23 @@ func openLocks(ctx context.Context, path string, opts ...lock.SetupOption) (*con
 		return nil, err
 	}
 	defer file.Close()
-	var c config.Config
-	decoder := yaml.NewDecoder(file)
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&c); err != nil {
+	c, err := readConfig(file)
+	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
 	return c.Open(ctx, opts...)
+}
+
+// readConfig reads YAML or JSON, and refuses unknown and repeated keys.
+func readConfig(r io.Reader) (config.Config, error) {
+	var c config.Config
+	decoder := yaml.NewDecoder(r)
+	decoder.KnownFields(true) // an unknown key is an error
+	if err := decoder.Decode(&c); err != nil {
+		return c, err
+	}
+	if err := decoder.Decode(new(any)); !errors.Is(err, io.EOF) {
+		return c, errors.New(`text after the end of the configuration: look for a stray "}" or "---"`)
+	}
+	return c, nil
 }
