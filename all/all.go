@@ -1,10 +1,14 @@
-// Package all makes the URL schemes of all stores known to [lock.Open], except those of
-// mysql and kubernetes, which are modules of their own. Import it for its effect alone:
+// Package all registers the URL schemes of the stores, so that lock.Open accepts them:
 //
 //	import _ "github.com/interlock-go/lock/all"
 //
-// It links the clients of all stores. A program that uses one store imports that
-// store's package instead.
+// It leaves out MySQL and Kubernetes, which are separate modules. For those, also import
+// github.com/interlock-go/lock/mysql or github.com/interlock-go/lock/kubernetes.
+//
+// It links the Redis, etcd, ZooKeeper and Postgres clients into your program. If you use
+// only one store, import that store's package instead. The [guide] describes the URLs.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/urls.md
 package all
 
 import (

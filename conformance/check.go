@@ -65,13 +65,22 @@ const (
 	needUnwrap = "Unwrap" // a wrapper around the Locker has the method Unwrap; the suite finds out by itself
 )
 
-// Abilities returns the names that Subject.Without may have: Steal, Residue, Pause (with
-// Resume), Restart (with Kill), SmallestPool, Network (the suite's proxy), URL (Open
-// handles the URL like lock.Open), Login (Server.Login), Owner and Left (a HeldError has
-// them), Rejoin (a lock survives the end of its connection), Inspect (lock.Inspect
-// returns a lock's holders), Waiters (and its waiters), Break (the holder learns of
-// lock.Break first) and Children. The suite finds out by itself if a store is no
-// driver.Inspector.
+// Abilities returns the names that Subject.Without may list. Each is something that a
+// store, or its test, may be unable to do:
+//
+//   - Steal, Residue and Login: the Server has the function of that name.
+//   - Pause: the Server has Pause and Resume.
+//   - Restart: the Server has Kill and Restart.
+//   - SmallestPool: the Subject has that function.
+//   - Network: clients can connect through the suite's proxy.
+//   - URL: Subject.Open treats the URL as lock.Open does.
+//   - Owner and Left: a lock.HeldError has the field of that name set.
+//   - Rejoin: a lock survives the end of its connection.
+//   - Inspect and Waiters: lock.Inspect returns a lock's holders, and its waiters.
+//   - Break: the holder learns of lock.Break before another gets the lock.
+//   - Children: the suite can run clients in child processes.
+//
+// The suite finds out by itself if a store does not implement driver.Inspector.
 func Abilities() []string {
 	return []string{needSteal, needResidue, needPause, needRestart, needPool, needNetwork, needURL, needLogin, needOwner, needLeft, needRejoin, needInspect, needWaiters, needBreak, needChildren}
 }

@@ -1,29 +1,28 @@
-// Package conformance tests a backend. It has a table of checks, each with the rule that it
-// guards, and runs them against a real store, with several clients and processes, and with
-// network faults.
+// Package conformance tests that a store which you wrote keeps the same rules as the
+// built-in ones. It runs its checks against a real server, with several clients and
+// processes, and with network faults. A failure names the broken rule.
 //
 //	func TestConformance(t *testing.T) {
 //		conformance.Run(t, conformance.Subject{Start: startServer})
 //	}
 //
-// # How it works
+// startServer starts your server, and returns a [Server] with its URL and functions to
+// pause, kill and restart it. Start the server only there, never before [Run]: the suite
+// runs the test binary again for each child process. The [guide] has the steps.
 //
-// [Run] calls Subject.Start once, opens clients with Subject.Open, and gives each check
-// its own lock names. Checks that only wait run together. Checks that measure, and checks
-// that stop the server, run alone at the end. If a check needs another process it runs
-// the test's program again, with an environment variable that Run reads first. So start
-// the server only in Start, and never before Run. Network faults come from a proxy that
-// the suite puts before the server.
+// # Skipped and retried checks
 //
-// A check is retried only if an assertion that is marked as timing failed while the process
-// measurably stalled; the log says so. Any other failure, such as two holders, is final.
+// Checks that do not fit the store's Guarantees are skipped. For example, a store whose
+// locks do not expire skips the checks of expiry. Each skipped check is reported with its
+// reason.
 //
-// # What is left out
+// A check that needs a function which your Server lacks fails. To skip it instead, name the
+// missing ability in Subject.Without: see [Abilities].
 //
-// Checks that do not fit the store's Guarantees are skipped: if no clock ends its locks,
-// so are the checks of expiry. If the test cannot do something to the store (see the
-// fields of [Server]), the checks that need it fail, unless Subject.Without names it.
-// Skipped checks are reported by name, with the reason.
+// A check is retried only if it failed on timing while the test process measurably stalled,
+// and the log then says so. Any other failure, such as two holders, is final.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/writing.md
 package conformance
 
 import (

@@ -1,11 +1,26 @@
 // Package driver is the contract between package lock and the stores that keep its locks,
 // as database/sql/driver is between database/sql and the databases. You need it only to
-// write a store: start at [Store].
+// write a store. Implement [Store], and register your URL scheme:
+//
+//	func init() {
+//		driver.Register(func(ctx context.Context, u *driver.URL) (driver.Store, error) {
+//			prefix := u.Str("prefix", "")
+//			if err := u.Check(); err != nil { // refuses unknown parameters
+//				return nil, err
+//			}
+//			return connect(ctx, u.Addrs("1234"), prefix)
+//		}, "mystore")
+//	}
 //
 // A store carries out requests and reports their outcome. Package lock decides when to
 // retry, renew and release, and how long a holder may trust its lock. A store owns its
 // connections and sessions: it may reconnect, send keep-alives, repeat an idempotent
 // request within a call, and remove in the background what its late requests left.
+//
+// A request without a reply may still take effect. Report it as [Unknown], never as [Held]
+// or [Gone]. The [guide] has the steps, and package conformance tests the result.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/writing.md
 package driver
 
 import (
@@ -151,16 +166,38 @@ const Any = 1<<31 - 1
 // MaxNumberedSlots is the greatest number of slots on a store with Guarantees.NumberedSlots.
 const MaxNumberedSlots = 1000
 
-// Answer is what came of a call for one [Claim].
+// Answer is the outcome of a call for one [Claim].
 type Answer struct {
-	State  State
-	Err    error         // why it is Unknown or Gone; nil if this call itself ended the claim
-	Token  int64         // Granted: the fencing token. It is greater than in every earlier grant of the name, and does not change while the claim has the lock. 0 for none; only a claim without Others needs one
-	Slot   int           // Granted, with Others for slots: the number of the claim's slot, 1 to Others+1. No other holder has it, and it does not change while the claim has the lock
-	From   Instant       // Granted: when the time to live began at the earliest; zero for the beginning of the call
-	Left   time.Duration // Granted: the time to live, or 0 if it is what was asked for. If it is less, Renew follows before Acquire returns. Queued, Held: how long the holder has left; 0 if not known
-	Holder string        // Queued, Held: the holder's label, if known
-	Again  time.Duration // Queued, Held: the longest pause before the next Take. 0 if the store does not know: then Wait decides, or ten times a second without Wait
+	State State
+
+	// Err says why the State is Unknown or Gone. It is nil if this call itself ended the
+	// claim.
+	Err error
+
+	// Token is the fencing token of a Granted claim, or 0 for none. Only an exclusive claim
+	// needs one. It is greater than in every earlier grant of the name, and does not change
+	// while the claim has the lock.
+	Token int64
+
+	// Slot is the number of a Granted claim's slot in a semaphore, from 1 to Others+1. No
+	// other holder has it, and it does not change while the claim has the lock.
+	Slot int
+
+	// From is the earliest moment at which a Granted claim's time to live can have begun.
+	// Zero stands for the beginning of the call.
+	From Instant
+
+	// Left is the time to live of a Granted claim, or 0 if it is what was asked for. If it
+	// is less, a Renew follows before Acquire returns. With Queued and Held, Left is how
+	// long the holder has left, or 0 if that is not known.
+	Left time.Duration
+
+	// Holder is the holder's label, with Queued and Held, if it is known.
+	Holder string
+
+	// Again is the longest pause before the next Take, with Queued and Held. If it is 0,
+	// Wait decides, and a store without Wait is asked ten times a second.
+	Again time.Duration
 }
 
 // State is what the store knows of a [Claim]. After Gone and Held nothing of the
@@ -180,7 +217,7 @@ const (
 type Traits struct {
 	Guarantees
 	Tied  bool          // the store frees a process's locks as soon as the process ends, whatever Guarantees.Ends says
-	Slack time.Duration // trust ends this much before the time to live does, and a hundredth of the time to live
+	Slack time.Duration // a holder stops trusting its lock this long, plus a hundredth of the TTL, before the TTL ends
 	Batch int           // how many claims a call may have; 0 stands for 1
 	// Prompt says that Do obeys a user's ctx: it returns when ctx ends, even in the middle
 	// of a request, and without harm to other claims. Package lock then makes a call for

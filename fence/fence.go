@@ -1,29 +1,31 @@
-// Package fence is the storage's side of fencing: it refuses a writer that has lost its
-// lock.
+// Package fence makes a SQL database refuse a writer that has lost its lock.
 //
-// A token protects data only if the storage compares it before the data are read. So a
-// writer's transaction first raises the resource's token, which fails if the storage has
-// seen a greater one; then it reads; then it writes. A check only at the write loses
-// updates: the old holder reads, the new one reads, the old one writes, which is accepted
-// since the new one has not written yet, and the new one overwrites that.
+// Each holder of a lock from [lock.Fenced] has a fencing token, a number that is greater
+// than the previous holder's. The database keeps the highest token that it has seen for
+// each resource, which is any name that you give to the guarded data. To raise the token is
+// to store yours there, and it fails if the stored one is greater.
 //
-//	err = fence.Postgres.Write(ctx, db, "sku:42", token, func(tx *sql.Tx) error {
-//		// read and write in tx
+// Create the table of tokens at start-up, with fence.Postgres.Migrate(ctx, db). Then read
+// and write in [SQL.Write], which raises the token first. [MySQL] and [SQLite] work alike:
+//
+//	err = stock.Do(ctx, "sku:42", func(ctx context.Context, h *lock.FencedHandle) error {
+//		return fence.Postgres.Write(ctx, db, "sku:42", h.Token(), func(tx *sql.Tx) error {
+//			return reserve(ctx, tx) // reads and writes in tx
+//		})
 //	})
 //
-// An equal token passes, so that a holder can write several times under one lock. If it
-// writes from two transactions at once, the database makes one wait for the other.
+// The error is [ErrStale] if there has been a later holder. After [ErrUnconfirmed], check
+// the data before you retry. An equal token passes, so a holder can write several times. If
+// it writes from two transactions at once, one waits for the other.
 //
-// The tokens are in the table interlock_fence, with a row for each resource: see
-// [SQL.Schema]. If you guard rows of your own table, a column in that table does the same
-// without this package:
+// Every writer must use the fence, and must raise the token before it reads. Otherwise the
+// old holder's write can be accepted after the new holder has read, and the new holder then
+// overwrites it. To read outside the transaction, call [SQL.Raise] first.
 //
-//	UPDATE stock SET last_token = $1 WHERE sku = $2 AND last_token <= $1
+// For other storage, see the packages pgxfence, redisfence, etcdfence and httpfence. The
+// [guide] covers permissions, restores, and keeping the token in a column of your own.
 //
-// as the transaction's first statement. If it changes no row, the token is stale, or there
-// is no such sku.
-//
-// For other storage see the packages pgxfence, redisfence, etcdfence and httpfence.
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package fence
 
 import (
@@ -71,9 +73,9 @@ func (e *StaleError) Is(target error) bool { return target == ErrStale }
 // MaxResourceLen is the maximum length of a resource's name, in bytes.
 const MaxResourceLen = lock.MaxNameLen
 
-// Presentable returns ErrNoToken for a token of 0 or less, and ErrInvalid for a resource
-// name that is empty or too long. Packages for other storage call it before they send
-// anything.
+// Presentable checks the arguments of a fenced write, for packages that fence other
+// storage. It returns lock.ErrNoToken for a token of 0 or less, and lock.ErrInvalid for a
+// resource name that is empty or too long.
 func Presentable(resource string, token lock.Token) error {
 	switch {
 	case token <= 0:
@@ -100,8 +102,8 @@ var (
 // other name.
 //
 // On Postgres, a name without a schema is ambiguous if another role has a table of that name
-// in its own schema. Every method then returns [lock.ErrRefused]: see docs/fencing.md. A name
-// with a schema means only that table.
+// in its own schema. Every method then returns [lock.ErrRefused]. A name with a schema means
+// only that table. See https://github.com/interlock-go/lock/blob/main/docs/fencing.md.
 func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 
 // IdleTimeout returns a copy of d with another limit on the pause between two statements of
@@ -113,7 +115,8 @@ func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 // Write and Raise set the limit, which there also applies within a statement. SQLite has none.
 //
 // Postgres cannot limit a pause within a statement, such as COPY. Unless the limit is 0, a
-// writer with a greater token ends such a transaction instead: see docs/fencing.md.
+// writer with a greater token ends such a transaction instead: see
+// https://github.com/interlock-go/lock/blob/main/docs/fencing.md.
 func (d SQL) IdleTimeout(limit time.Duration) SQL { return SQL{d.table.WithIdleTimeout(limit)} }
 
 // Schema returns the statement that creates the table if it does not exist.

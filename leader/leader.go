@@ -1,30 +1,32 @@
-// Package leader elects one of several processes for a job that must always run
-// somewhere: a scheduler, a poller, the consumer of a queue.
-//
-// It does not guarantee that only one leader works at any moment. A process can be
-// paused, by the scheduler, the garbage collector or its virtual machine, and resume with
-// its next write when another one leads. And if the store loses data there can be a
-// second leader: see [lock.Guarantees]. If that would corrupt data, let the storage
-// compare [Term].Token: see package fence.
+// Package leader elects one of several processes for a job that must always run somewhere,
+// such as a scheduler or the consumer of a queue. Every process calls [Run]:
 //
 //	err := leader.Run(ctx, locker, "scheduler", func(ctx context.Context, t leader.Term) error {
 //		return schedule(ctx, t.Token) // until ctx ends
 //	})
 //
+// It does not guarantee that only one leader works at any moment. A process can be paused,
+// and resume with its next write when another one leads. A store that loses data can also
+// elect a second leader: see [lock.Guarantees]. If that would corrupt data, let your
+// storage check [Term].Token with package fence.
+//
 // # Work that does not stop
 //
-// A leader whose lock is not renewed for its TTL loses its term: its ctx ends, and others
-// may lead. But Go cannot stop a function that ignores its ctx. Unless the storage
-// compares tokens, only the end of the process keeps such a function from writing beside
-// the next leader. So if the work has not returned after 5 s, Run panics, with the stacks
-// of all goroutines, which show where the work hangs.
+// If the leader cannot renew its lock within the TTL, its ctx ends. Go cannot stop a
+// function that ignores its ctx, and such a function would keep writing beside the next
+// leader. So if the function has not returned 5 s later, Run panics. The panic prints the
+// stacks of all goroutines, which show where the work hangs.
 //
-// The store keeps others out for these 5 s. So after a leader has died, there is none for
-// the TTL and 5 s more. Others are not kept out if somebody deletes the lock at the
-// store, or the store ends its session.
+// The store keeps other candidates out during these 5 s, unless somebody deletes the lock
+// or the store ends its session. So after a leader has died, there is no leader for up to
+// the TTL plus 5 s.
 //
-// [StopWithin] changes the 5 s. [MayOverlap] is for work that does no harm beside the next
-// leader's: the process then lives on, and the next leader does not wait.
+// [StopWithin] changes the 5 s. If the work does no harm beside the next leader's, use
+// [MayOverlap]: Run then never panics for this reason, and the next leader does not wait.
+//
+// The [guide] has more on leader election.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/leader.md
 package leader
 
 import (

@@ -17,21 +17,25 @@
 //	interlock.renewal.duration  histogram, s     from the request to the answer or the failure
 //	interlock.renewal.failures  counter          renewals that the store did not confirm
 //
-// Their attributes are interlock.backend and interlock.class. Metrics do not have a
-// lock's name, since there may be millions of names: Options.Class divides them into a
-// few classes. An interlock.outcome is "ok", "held", "lost", "unavailable", "canceled" or
-// "error". An interlock.cause is "expired", "taken", "session ended" or "max hold".
+// Metrics do not carry the lock's name, since there may be millions of names. Set
+// Options.Class to group the names into a few classes instead. The attributes are
+// interlock.backend and interlock.class, and where the list says so:
+//
+//   - interlock.outcome, which is "ok", "held", "lost", "unavailable", "canceled" or
+//     "error";
+//   - interlock.cause, which is "expired", "taken", "session ended" or "max hold".
 //
 // [ObserveJobs] adds a gauge with the last success of scheduled jobs.
 //
-// The program in examples/metrics exports the metrics of locks to Prometheus, and has a
-// dashboard for Grafana.
+// The [guide] says what to watch, and links to an example with Prometheus and Grafana.
 //
 // # Spans
 //
 // "lock wait" and "lock hold" are children of the span in Acquire's ctx. They have the
 // lock's name, and its token if there is one. A hold's span is reported when the hold has
 // ended.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/production.md#what-to-watch
 package lockotel
 
 import (

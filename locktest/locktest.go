@@ -1,14 +1,23 @@
-// Package locktest is for tests of code that takes locks: it has an in-memory Locker
-// whose losses, outages, delays and tokens the test controls. It also works under
-// testing/synctest, where a TTL of an hour passes at once.
+// Package locktest tests how your code behaves when a lock is lost, or the store is slow or
+// unavailable. It needs no server: [New] returns a Locker on an in-memory store whose
+// faults the test controls.
 //
 //	locks := locktest.New(t)
-//	go job(ctx, locks)      // your code takes the lock "job"
-//	locks.Lose("job")       // does it stop?
-//	locks.Away(true)        // does it wait, or fail, as it should?
+//	err := lock.Do(t.Context(), locks, "job", func(ctx context.Context, _ *lock.Handle) error {
+//		locks.Lose("job")
+//		return job(ctx) // your code, which must stop now
+//	})
+//	if !errors.Is(err, lock.ErrLost) {
+//		t.Errorf("got %v, want ErrLost", err)
+//	}
 //
-// Everything else is real: the Locker is the same as on any other store, and so are its
-// handles, Contexts and errors.
+// Handles, Contexts and errors are the same as on any other store. The package also works
+// under testing/synctest, where a TTL of an hour passes at once.
+//
+// The in-memory store has features that yours may lack, such as serving waiters in order.
+// The [guide] shows how to run a test on real stores too.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md
 package locktest
 
 import (

@@ -1,49 +1,61 @@
-// Package migrate moves a live service from one store of locks to another.
+// Package migrate moves a running service from one lock store to another.
 //
-// During the move [Both] holds each lock on both stores. So it excludes holders that know
-// only the old store, and holders that know only the new one. A service with fencing
-// moves in four steps. Roll out each one everywhere before the next:
+// During the move, [Both] holds each lock on both stores. So it excludes instances that
+// know only the old store, and instances that know only the new one:
 //
-//	old
-//	Both(old, new)               // tokens are the old store's
-//	Both(new, old, TokenBase(n)) // tokens are the new store's, plus n, which exceeds the old store's
-//	new, TokenBase(n)
+//	locker, err := migrate.Both(oldLocker, newLocker)
+//	if err != nil {
+//		return err
+//	}
+//	defer locker.Close() // before the other two
+//
+// A service with fencing tokens moves in four steps. Roll out each step everywhere before
+// you begin the next, or two instances can hold the same lock:
+//
+//  1. Use the old store.
+//  2. Use Both(old, new). Tokens still come from the old store.
+//  3. Use Both(new, old, lock.TokenBase(n)), where n exceeds every token of the old store.
+//  4. Use the new store, with lock.TokenBase(n).
+//
+// While Both is in use, no lock is granted if either store is down. The [guide] says how to
+// choose n.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/migrating.md
 package migrate
 
 import "github.com/interlock-go/lock"
 
-// Both returns a Locker that holds each lock on two stores. Tokens come only from the first
-// argument.
+// Both returns a Locker that holds each lock on two stores. Fencing tokens come only from
+// the first argument. A lock that either store loses is lost, and no lock is granted while
+// either store is down.
 //
-// The two locks are always taken in the order of the stores' names, not of the arguments,
-// so that instances in different steps cannot deadlock. For two stores of the same kind
-// there is no such order. Then a caller that waits for the second lock releases the first
-// one from time to time, and waiters are served in no order.
+// The two Lockers must use different stores. On the same store, the second lock of a name
+// would wait for the first forever. Both returns ErrInvalid if a Locker is nil, if they are
+// the same Locker, or if no TTL suits both stores.
 //
-// Give the options of your locks, such as TTL and MinHold, to Both, which does not take them
-// from the two Lockers. Leave MinHold out of theirs: it would also keep a lock that Both took
-// in vain, because the second one was held.
+// Pass options such as TTL and MinHold to Both, which does not inherit them from the two
+// Lockers. Do not set MinHold on those two: it would keep the first lock even when Both
+// gives it up because the second is held.
 //
-// Shared locks, semaphores, Inspect, List and Break work if both stores support them. Slot
-// numbers come from the first argument: while instances use both orders, the limit of a
-// semaphore holds, but two holders may have the same number.
+// Closing the returned Locker releases its locks and waits until MinHold is over. It leaves
+// the two Lockers open. Close them only when no work runs under the locks any more, because
+// they free the locks at once.
 //
-// Package once keeps its records on both stores, or on the one that can, and the later record
-// counts. Let every job succeed once before you drop the old store. A lock cannot be detached.
+// Instances that pass the Lockers in different orders cannot deadlock, because the locks
+// are taken in the order of the stores' names. If both stores are of the same kind, a
+// caller that waits for the second lock releases the first from time to time instead, and
+// waiters are served in no particular order.
 //
-// Handles always have a deadline. But if one of the stores does not free a dead holder's
-// lock after a time (see Guarantees.Ends), the name stays locked there.
+// Other features work as follows:
 //
-// The Lockers must use different stores: on the same store, the second lock of a name would
-// wait for the first forever. A lock that either store loses is lost. While either store is
-// down, no lock is granted.
-//
-// Close of the returned Locker releases its locks, and leaves the other two open. It waits
-// until MinHold is over. Close the other two only when no function of Do runs under its locks
-// any more: they free the locks at once.
-//
-// Both returns ErrInvalid if a Locker is nil, both are the same, or no TTL suits both
-// stores.
+//   - Shared locks, semaphores, Inspect, List and Break work if both stores support them.
+//   - Slot numbers come from the first argument. While instances use both orders, the limit
+//     of a semaphore holds, but two holders may have the same number.
+//   - Package once keeps its records on both stores, or on the one that can, and the later
+//     record counts. Let every job succeed once before you drop the old store.
+//   - A lock cannot be detached.
+//   - Every Handle has a deadline. But on a store whose locks do not expire (see
+//     Guarantees.Ends), the name stays locked after that deadline.
 func Both(tokens, other lock.Locker, opts ...lock.SetupOption) (lock.Locker, error) {
 	return lock.Both(tokens, other, opts...) //nolint:staticcheck // package lock cannot import this one, so it has the implementation
 }

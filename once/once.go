@@ -7,24 +7,28 @@
 //		return buildReport(ctx, r.Previous, r.Scheduled)
 //	})
 //
-// The store keeps a record of the latest scheduled time that succeeded. The record does not
-// expire, and never falls. A period runs only if it is later than the record, so one that has
-// succeeded does not run again, however long the job took and whatever the hosts' clocks say. A
-// period that failed, or whose process was killed, runs at the next attempt.
+// The store records the latest scheduled time that succeeded, and a period runs only if it
+// is later than that record. The record does not expire. So a period that has succeeded
+// does not run again, however long the job took. A period that failed, or whose process was
+// killed, runs at the next attempt.
 //
 // # What it does not promise
 //
-// The record is written after the work. If the process dies between the two, or the store is
-// away, the work is repeated. So is work that goes on after its lock was lost. Make it
-// idempotent, or let the storage compare [Run].Token.
+// Work can run twice. The record is written after the work, so the work is repeated if the
+// process dies in between or the store is unavailable. It is also repeated if it continues
+// after its lock was lost, or if the store loses its data. Make the work idempotent, or let
+// your storage check [Run].Token.
 //
-// A period that was missed does not run once a later one has succeeded: [Run].Previous tells the
-// job how much to catch up. A host whose clock is far ahead therefore blocks all periods up to
-// its own: see [Remove].
+// A missed period does not run once a later one has succeeded. [Run].Previous tells the job
+// how much to catch up. For the same reason, a host whose clock is far ahead blocks all
+// periods up to its own: see [Remove].
 //
-// A store that loses its data loses the record. The page of each store says when that happens.
-// Postgres' advisory locks and MySQL's named locks keep no data: all functions return
-// lock.ErrUnsupported there, before any work. See Guarantees.Records.
+// The advisory locks of postgres:// and mysql:// keep no records, so every function returns
+// lock.ErrUnsupported there. Use postgres+table:// or mysql+table:// instead.
+//
+// The [guide] has recipes for schedulers and for monitoring.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/jobs.md
 package once
 
 import (

@@ -1,9 +1,24 @@
-// Package etcdfence is package fence for data in etcd: it compares the token and carries
-// out your operations in one transaction.
+// Package etcdfence makes etcd refuse a writer that has lost its lock. It checks the
+// fencing token and carries out your operations in one transaction. The lock may be in any
+// store. Package [fence] explains the terms.
 //
-// Each resource has a key whose value is its token, in 19 digits. The tokens may come from
-// locks in any store. The user needs readwrite on the prefix interlock-fence/, or on the one
-// given to [Prefix].
+// While you hold a lock h from [lock.Fenced], raise the token before you read, and then
+// write with [Txn]:
+//
+//	if err := etcdfence.Raise(ctx, client, "sku:42", h.Token()); err != nil {
+//		return err
+//	}
+//	// Read the data and compute value here.
+//	_, err := etcdfence.Txn(ctx, client, "sku:42", h.Token(), clientv3.OpPut("stock/42", value))
+//
+// The error is [fence.ErrStale] if there has been a later holder. A write that does not go
+// through Txn is not checked.
+//
+// Each resource's token is kept in a key under interlock-fence/, or under the prefix given
+// to [Prefix]. The etcd user needs the readwrite permission there. The [guide] says what to
+// do after each error.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package etcdfence
 
 import (

@@ -1,6 +1,24 @@
-// Package httpfence carries fencing tokens over HTTP. If a request's Context is that of a
-// held lock, the client's transport puts the lock's token into a header. The server's
-// middleware refuses a request whose token is not the newest.
+// Package httpfence carries fencing tokens over HTTP, so that a server can refuse a client
+// that has lost its lock. Package [fence] explains the terms.
+//
+// On the client, [Transport] adds the token to each request whose ctx comes from a lock,
+// such as the ctx that [lock.FencedLocker.Do] passes to its function:
+//
+//	client := &http.Client{Transport: &httpfence.Transport{}}
+//
+// On the server, [Middleware] answers 412 if it has seen a greater token for the resource:
+//
+//	raise := func(ctx context.Context, resource string, token lock.Token) error {
+//		return fence.Postgres.Raise(ctx, db, resource, token)
+//	}
+//	resource := func(r *http.Request) string { return r.URL.Path }
+//	handler = httpfence.Middleware(httpfence.RaiserFunc(raise), resource, handler)
+//
+// That check alone is not enough, because a later holder can arrive while the handler runs.
+// The handler must get the token with [Token], and check it again with each write. The
+// [guide] shows how.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package httpfence
 
 import (

@@ -1,5 +1,17 @@
-// Package pgxfence is package fence for github.com/jackc/pgx/v5: it refuses a writer to
-// Postgres that has lost its lock.
+// Package pgxfence makes Postgres refuse a writer that has lost its lock. It does for
+// github.com/jackc/pgx/v5 what package [fence] does for database/sql, with the same table
+// and errors.
+//
+// Call [Migrate] at start-up. Then, while you hold a lock h from [lock.Fenced]:
+//
+//	err := pgxfence.Write(ctx, pool, "sku:42", h.Token(), func(tx pgx.Tx) error {
+//		return reserve(ctx, tx) // reads and writes in tx
+//	})
+//
+// The error is [fence.ErrStale] if there has been a later holder. Read the data that a
+// write depends on within Write, or after [Raise]. The [guide] explains why.
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package pgxfence
 
 import (
@@ -33,7 +45,9 @@ func (f Fence) table() fencing.Table {
 	return t
 }
 
-// Check is [fence.SQL.Check] for a pgx transaction. Call it as the first statement.
+// Check raises the resource's token in your own transaction, and returns [fence.ErrStale]
+// if the stored token is greater. Call it as the first statement of tx, and roll back after
+// any error. See [fence.SQL.Check] for details.
 func Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) error {
 	return Fence{}.Check(ctx, tx, resource, token)
 }
@@ -58,7 +72,8 @@ type Beginner interface {
 	Begin(ctx context.Context) (pgx.Tx, error)
 }
 
-// Write is [fence.SQL.Write] for pgx.
+// Write begins a transaction, raises the resource's token, calls write, and commits if that
+// returns nil. See [fence.SQL.Write] for its errors and time limits.
 func Write(ctx context.Context, db Beginner, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
 	return Fence{}.Write(ctx, db, resource, token, write)
 }
@@ -90,7 +105,8 @@ func (f Fence) Write(ctx context.Context, db Beginner, resource string, token lo
 	return fencing.Committed(resource, tx.Commit(lasting))
 }
 
-// Raise is [fence.SQL.Raise] for pgx.
+// Raise raises the resource's token in a transaction of its own. Call it before you read
+// outside [Write]. See [fence.SQL.Raise].
 func Raise(ctx context.Context, db Beginner, resource string, token lock.Token) error {
 	return Fence{}.Raise(ctx, db, resource, token)
 }

@@ -1,19 +1,32 @@
-// Package redisfence is package fence for Redis, over
-// github.com/redis/go-redis/v9: a write is done in the same step as the
-// comparison of its token.
+// Package redisfence makes Redis refuse a writer that has lost its lock. It checks the
+// fencing token and writes in one script, through github.com/redis/go-redis/v9. Package
+// [fence] explains the terms.
 //
-// A resource can have any name, such as the name of the key with its data. Its token is
-// in the key interlock-fence:{TAG}:RESOURCE, without a time to live. TAG is the part of
-// the resource's name that a Redis Cluster hashes, so the token is in the same hash slot
-// as a key with the resource's name. In a Cluster, all keys of a script must be in that
-// slot. A Ring is refused.
+// While you hold a lock h from [lock.Fenced], raise the token before you read, and then
+// write with [Set], or with a Lua script of your own from [New]:
 //
-// If Redis loses data, in a restart or a failover, it may lose the token together with the
-// data that it guards. But a Redis that evicts keys (a maxmemory-policy of allkeys-…) may
-// lose only the token, and then accepts a stale write.
+//	if err := redisfence.Raise(ctx, client, "stock:42", h.Token()); err != nil {
+//		return err
+//	}
+//	// Read the data and compute value here.
+//	err := redisfence.Set(ctx, client, "stock:42", h.Token(), "stock:42", value)
 //
-// Format 1 kept the token in the key RESOURCE itself. See [Adopt] for how such a record is
-// respected.
+// The error is [fence.ErrStale] if there has been a later holder. The [guide] says what to
+// do after each error.
+//
+// Do not use a maxmemory-policy that begins with allkeys. Redis could then evict the token
+// but keep the data, and would accept a stale write. A restart or a failover can lose the
+// token too, together with the data that it guards.
+//
+// A resource's token is kept in the key interlock-fence:{TAG}:RESOURCE, which does not
+// expire. TAG is the part of the resource's name that Redis Cluster hashes. In a Cluster
+// all keys of a script must be in the token's hash slot, so name the resource after the key
+// with its data. A Ring is not supported.
+//
+// Interlock's first release kept the token in the key RESOURCE itself (format 1). If you
+// have such keys, see [Adopt].
+//
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package redisfence
 
 import (
