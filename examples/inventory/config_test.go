@@ -27,6 +27,16 @@ func TestReadConfig_AsEditorsSaveIt(t *testing.T) {
 	}
 }
 
+func TestReadConfig_EmptyFile(t *testing.T) {
+	c, err := readConfig(strings.NewReader(""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Open(t.Context()); !strings.Contains(fmt.Sprint(err), "no lockers") {
+		t.Errorf("got %v, want an error that says that there are no lockers", err)
+	}
+}
+
 func TestReadConfig_WrongKey(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{yamlConfig + "    ttl: 10s\n", "line 6: field ttl not found"},

@@ -106,7 +106,7 @@ func readConfig(r io.Reader) (config.Config, error) {
 	var c config.Config
 	decoder := yaml.NewDecoder(r)
 	decoder.KnownFields(true) // an unknown key is an error
-	if err := decoder.Decode(&c); err != nil {
+	if err := decoder.Decode(&c); err != nil && !errors.Is(err, io.EOF) { // Open refuses an empty file
 		return c, err
 	}
 	if err := decoder.Decode(new(any)); !errors.Is(err, io.EOF) {
