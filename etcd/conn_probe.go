@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -24,7 +25,12 @@ var errNoRaftTerm = fmt.Errorf("%w: the server reports no raft term, so renewals
 // listMembers needs no quorum. It returns errGRPCProxy if a proxy made up the list.
 func (st *store) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
 	list, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*clientv3.MemberListResponse, error) {
-		return st.client.MemberList(ctx, clientv3.WithSerializable())
+		if st.client.ActiveConnection() == nil { // as with an embedded server
+			return st.client.MemberList(ctx)
+		}
+		// In client 3.5, MemberList has no option to do without a quorum.
+		list, err := clientv3.RetryClusterClient(st.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
+		return (*clientv3.MemberListResponse)(list), clientv3.ContextError(ctx, err)
 	})
 	if err == nil && list.Header == nil {
 		return nil, errGRPCProxy

@@ -62,10 +62,10 @@ func isInterrupted(err error) bool {
 }
 
 // cannotServe reports whether a member answered that it is a learner, is stopping or has no
-// leader. The client has no error of its own for the first, and its code varies.
+// leader. For the first, the client's name for the error and its code vary with the version.
 func cannotServe(err error) bool {
 	return errors.Is(err, rpctypes.ErrStopped) || errors.Is(err, rpctypes.ErrNoLeader) ||
-		err != nil && strings.HasSuffix(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
+		err != nil && strings.HasSuffix(err.Error(), "etcdserver: rpc not supported for learner")
 }
 
 // isPermanent reports whether an error lasts until somebody changes a setting.
