@@ -38,10 +38,11 @@ func Committed(resource string, err error) error {
 	if strings.Contains(err.Error(), "commit unexpectedly resulted in rollback") { // pgx' error if write has hidden that of a statement
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
+	// Before 5.13, pgx can call "conn closed" safe to retry although it has sent the COMMIT.
 	if unsent, ok := errors.AsType[interface {
 		error
 		SafeToRetry() bool
-	}](err); ok && unsent.SafeToRetry() {
+	}](err); ok && unsent.SafeToRetry() && unsent.Error() != "conn closed" {
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
 	if answer, ok := errors.AsType[interface {

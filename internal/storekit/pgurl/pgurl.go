@@ -149,9 +149,12 @@ func (s *Settings) parse(keywords map[string]string) (*pgconn.Config, error) {
 	for name, value := range keywords {
 		fmt.Fprintf(&dsn, "%s='%s' ", name, escaper.Replace(value))
 	}
+	if strings.Contains(dsn.String(), "\x00") { // before 5.11, pgx would send the rest as further parameters
+		return nil, errors.New("a connection parameter contains a NUL byte")
+	}
 	config, err := pgxpool.ParseConfig(dsn.String())
 	if err == nil {
-		return &config.ConnConfig.Config, nil
+		return &config.ConnConfig.Config, s.adaptToOldPgx(&config.ConnConfig.Config)
 	}
 	if fileErr != nil {
 		return nil, fileErr

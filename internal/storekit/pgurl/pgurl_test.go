@@ -54,7 +54,8 @@ func TestSettingsSentToTheServer(t *testing.T) {
 	t.Setenv("PGOPTIONS", "")
 	t.Setenv("PGAPPNAME", "")
 	for query, want := range map[string]string{
-		"sslmode=require&channel_binding=require&options=endpoint%3Dep-1":                 "options:endpoint=ep-1",
+		"sslmode=require&channel_binding=prefer&options=endpoint%3Dep-1":                  "options:endpoint=ep-1",
+		"sslcertmode=allow&sslnegotiation=postgres&pool_min_idle_conns=1":                 "",
 		"search_path=a,b&TimeZone=UTC":                                                    "search_path:a,b timezone:UTC",
 		"pool_max_conns=4&pool_ping_timeout=1s&default_query_exec_mode=exec&keepalives=0": "",
 		"statement_timeout=1s&default_transaction_read_only=off&role=other":               "",
@@ -98,6 +99,7 @@ func TestErrorsGiveTheCause(t *testing.T) {
 		"statement_timeout=soon":    "must be a number",
 		"ssl=perhaps":               "verify-full",
 		"gssencmode=require":        "disable, prefer",
+		"search_path=a%00user%00b":  "NUL byte",
 		"sslcrl=list":               "revocation",
 		"host=h:5432":               "port=",
 		"hostaddr=name":             "IP address",
