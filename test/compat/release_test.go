@@ -68,7 +68,7 @@ func newConsumer(t *testing.T, v version) string {
 	requires := run(t, "../..", "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}require {{.Path}} {{.Version}}{{end}}{{end}}", "./test/compat/peer", "./lockotel")
 	lines := slices.Compact(slices.Sorted(strings.SplitSeq(requires, "\n")))
 	write(t, filepath.Join(dir, "go.mod"), "module consumer\ngo 1.26.0\n"+strings.Join(lines, "\n"))
-	write(t, filepath.Join(dir, "go.sum"), read(t, "../go.sum")+read(t, "../../lockotel/go.sum"))
+	write(t, filepath.Join(dir, "go.sum"), read(t, "../go.sum")+read(t, "../../examples/go.sum"))
 	useClone(t, dir, v)
 	return dir
 }
