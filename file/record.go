@@ -143,7 +143,7 @@ func readContent(f io.ReaderAt) (content, error) {
 }
 
 var errCorrupt = errors.New("the file has no readable record, so the last token is unknown; " +
-	"remove the directory's files while no lock is held, and tokens continue from the clock")
+	"remove the directory's interlock-*.tokens files while no lock is held, and tokens continue from the clock")
 
 // otherVersion reports whether a slot begins like a record of another version, as opposed
 // to a damaged one.
