@@ -54,7 +54,7 @@ func RedisRules(t testing.TB, prefix string, optional ...string) []string {
 	for _, right := range optional {
 		Printed(t, page, regexp.QuoteMeta(right)+`\b`)
 	}
-	rules := Printed(t, page, "(?m)^~app:\\* [^`]*")[0][0]
+	rules := Printed(t, page, `(?m)^~app:\* .*(\n\+.*)*`)[0][0]
 	return append(strings.Fields("on >"+Password+" "+strings.ReplaceAll(rules, "app:", prefix)), optional...)
 }
 
