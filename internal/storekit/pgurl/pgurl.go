@@ -152,7 +152,7 @@ func (s *Settings) parse(keywords map[string]string) (*pgconn.Config, error) {
 	if strings.Contains(dsn.String(), "\x00") { // before 5.11, pgx would send the rest as further parameters
 		return nil, errors.New("a connection parameter contains a NUL byte")
 	}
-	config, err := pgxpool.ParseConfig(dsn.String())
+	config, err := pgxpool.ParseConfig(strings.TrimSpace(dsn.String())) // before 5.10, pgx refuses a space at the end
 	if err == nil {
 		return &config.ConnConfig.Config, s.adaptToOldPgx(&config.ConnConfig.Config)
 	}
