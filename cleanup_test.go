@@ -310,20 +310,21 @@ func TestCloseLeavesWhatIsLostMeanwhile(t *testing.T) {
 
 // Close waits until MinHold is over, or the store keeps the others out by itself for the rest.
 func TestCloseKeepsMinHold(t *testing.T) {
+	const minHold = 10 * DefaultTTL
 	for _, c := range []struct {
 		ends     Ends
 		extend   bool // the store can set any time
 		wait     time.Duration
 		releases int
 	}{
-		{EndsClock, true, 0, 0}, {EndsClock, false, time.Hour - DefaultTTL, 0}, {EndsProcess, true, time.Hour, 1},
+		{EndsClock, true, 0, 0}, {EndsClock, false, minHold - DefaultTTL, 0}, {EndsProcess, true, minHold, 1},
 	} {
 		for _, released := range []bool{true, false} {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFake()
 				f.guarantees.Ends, f.guarantees.Extend = c.ends, c.extend
 				l, _ := on(t, f)
-				h := must(t, l, MinHold(time.Hour))
+				h := must(t, l, MinHold(minHold))
 				if released {
 					wantErr(t, "Release", h.Release(t.Context()))
 				}

@@ -192,7 +192,7 @@ func TestNoClockNoDeadline(t *testing.T) {
 		l, jump := on(t, f)
 		h := must(t, l, TTL(time.Second))
 		jump(time.Hour)
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		wantErr(t, "Err", h.Err())
 		if !h.Deadline().IsZero() {
 			t.Errorf("Deadline %v, want none", h.Deadline())
@@ -349,13 +349,10 @@ func TestMaxHoldForEver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx := other.Context()
+	other.Context() // so that the clock watches this lock too
 	_, err = l.Acquire(bounded(t), "n", TTL(time.Second), MaxHold(math.MaxInt64))
 	wantErr(t, "Acquire", err)
-	time.Sleep(3 * time.Second)
-	if _, renewals, _ := f.counts(); renewals == 0 {
-		t.Errorf("no renewal in 3 TTLs; the Context of the other lock: %v", ctx.Err())
-	}
+	soon(t, "a renewal", func() bool { _, renewals, _ := f.counts(); return renewals > 0 })
 }
 
 func TestGraceAfterAShorterExtend(t *testing.T) {

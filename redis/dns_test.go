@@ -31,6 +31,7 @@ func TestSlowLookup_Long(t *testing.T) {
 }
 
 func TestRenew_NameHasAReplicaToo(t *testing.T) {
+	t.Parallel()
 	old := startServer(t)
 	first, err := faultproxy.Listen("127.0.0.2:0", old.Addr())
 	must(t, err)

@@ -152,6 +152,7 @@ func TestStates(t *testing.T) {
 }
 
 func TestLoading(t *testing.T) {
+	t.Parallel()
 	s := startServer(t, "--enable-debug-command", "yes", "--key-load-delay", "1000", "--loading-process-events-interval-bytes", "1024")
 	ctx, st, admin := t.Context(), openStore(t, s.url("")), s.admin()
 	must(t, admin.Do(ctx, "debug", "populate", 2000, "filler", 100).Err())

@@ -133,6 +133,7 @@ func TestWarnings_HooksAreUnreadable(t *testing.T) {
 
 // The fence's keys are the application's. The server does not know its script yet.
 func TestFence_HookPrefixesKeysOnce(t *testing.T) {
+	t.Parallel()
 	ctx, addrs := t.Context(), testserver.NeedRedisCluster(t, 3).Addrs()
 	client, plain := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: addrs, MaxRetries: -1}), goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: addrs})
 	defer client.Close()

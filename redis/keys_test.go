@@ -29,6 +29,7 @@ func TestKeys(t *testing.T) {
 }
 
 func TestSlotOf(t *testing.T) {
+	t.Parallel()
 	c := testserver.NeedRedisCluster(t, 1)
 	admin := adminOf(t, c.Nodes[0])
 	for _, key := range []string{"123456789", "", "a", "{}a", "{a}b", "a{b}c{d}", "{{a}}", "}{", "a{", "{}{a}", "ünï"} {

@@ -203,9 +203,9 @@ func TestLateRequestOfAWaiterThatGaveUp(t *testing.T) {
 	p.SetMode(faultproxy.HoldRequests)
 	ctx, cancel := context.WithTimeout(t.Context(), 6500*time.Millisecond)
 	defer cancel()
-	ended := make(chan error, 1)
+	ended, before := make(chan error, 1), p.Requests()
 	go func() { _, err := waiter.Acquire(ctx, "n"); ended <- err }()
-	time.Sleep(time.Second) // the request is on its way
+	within(t, 10*time.Second, "the request to be in the proxy", func() bool { return p.Requests() > before })
 	deliver := p.Overtake()
 	defer deliver()
 	if err := <-ended; !errors.Is(err, lock.ErrHeld) {

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"flag"
 	"os"
 	"testing"
 
@@ -16,5 +17,6 @@ func (quiet) Printf(context.Context, string, ...any) {}
 
 func TestMain(m *testing.M) {
 	goredis.SetLogger(quiet{})
+	_ = flag.Set("test.parallel", "4") // they wait most of the time
 	os.Exit(m.Run())
 }

@@ -96,6 +96,7 @@ func TestSlowCredentials(t *testing.T) {
 
 // Renewals are seconds apart, and each new connection would cost several round trips.
 func TestConnectionOutlivesARest(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t)
 	l, admin := openLocker(t, srv.url("")), srv.admin()
 	received := func() string {
@@ -173,6 +174,7 @@ func TestPoolReusesItsConnection(t *testing.T) {
 // A server closes connections that rest, or is restarted. The next request goes on a new one,
 // with TLS too.
 func TestClosedWhileItRested(t *testing.T) {
+	t.Parallel()
 	r := testserver.NeedRedis(t, testserver.RedisOptions{Own: true, TLS: true})
 	c := r.Certs()
 	url := r.URL() + "?ca=" + c.CA + "&cert=" + c.Cert + "&key=" + c.Key

@@ -17,6 +17,7 @@ import (
 // A free lock reaches a live waiter soon, whatever became of those before it in
 // the queue, and whatever the TTL.
 func TestFreeLockReachesALiveWaiter(t *testing.T) {
+	t.Parallel()
 	single := startServer(t)
 	cluster := testserver.NeedRedisCluster(t, 3)
 	for store, url := range map[string]string{"one server": single.url(""), "Cluster": clusterURL(cluster, "")} {

@@ -188,7 +188,8 @@ func TestWaitersLeaveTheHolderItsServers(t *testing.T) {
 			}
 		}()
 	}
-	time.Sleep(time.Second)
+	first := admin(t, ss[0].Addr())
+	within(t, 10*time.Second, "all three wait", func() bool { return first.ZCard(t.Context(), queueKey).Val() == 3 })
 	c, taken := admin(t, ss[2].Addr()), 0
 	for range 300 {
 		if strings.HasSuffix(c.Get(t.Context(), "interlock:{n}").Val(), "waiter") {

@@ -124,8 +124,10 @@ func TestCloseFreesTheSlowestServer(t *testing.T) {
 	ps[2].SetMode(faultproxy.Delay(20 * time.Millisecond))
 	must(t, tryLock(t, l, "n").Release(t.Context()))
 	must(t, l.Close())
-	time.Sleep(200 * time.Millisecond) // what is in the proxy arrives
 	third := admin(t, ss[2].Addr())
+	within(t, 10*time.Second, "the Locker's connections end, after all that they carried", func() bool {
+		return strings.Contains(third.Info(t.Context(), "clients").Val(), "connected_clients:1\r")
+	})
 	within(t, 10*time.Second, "the third server is free", func() bool { return third.Exists(t.Context(), lockKey).Val() == 0 })
 }
 

@@ -127,7 +127,8 @@ func TestRollingRestartLosesNoHeldLock_Long(t *testing.T) {
 			must(t, err)
 			return len(left) == 1 || h.Err() != nil
 		})
-		time.Sleep(1800 * time.Millisecond) // a renewal, at which it counts
+		back := time.Now()
+		within(t, 10*time.Second, "a renewal, at which it counts", func() bool { return h.Err() != nil || h.Deadline().After(back.Add(h.TTL())) })
 		if err := h.Err(); err != nil {
 			t.Fatalf("after the restart of %d servers: %v", i+1, err)
 		}

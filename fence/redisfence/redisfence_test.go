@@ -110,6 +110,7 @@ func TestNoTwoResourcesShareAToken(t *testing.T) {
 
 // In a Cluster the token is in the slot of the data.
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	s := testserver.NeedRedisCluster(t, 3)
 	c := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: s.Addrs()})
 	t.Cleanup(func() { _ = c.Close() })
@@ -170,6 +171,7 @@ func (d deaf) Read(p []byte) (int, error) {
 }
 
 func TestNothingIsWrittenTwice(t *testing.T) {
+	t.Parallel()
 	var lose atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)

@@ -20,6 +20,7 @@ func serverAndCluster(t *testing.T) []goredis.UniversalClient {
 
 // A format 1 writer compares with, and sets, the key that has the resource's name.
 func TestFormat1Record(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	for _, c := range serverAndCluster(t) {
 		must(t, Adopt(ctx, c, "{a}:adopted"))
@@ -48,6 +49,7 @@ func TestFormat1Record(t *testing.T) {
 }
 
 func TestNumericDataIsNoToken(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	for _, c := range serverAndCluster(t) {
 		must(t, c.Set(ctx, "stock", 1000, 0).Err())

@@ -24,6 +24,7 @@ type store struct {
 	noShared bool
 	lossy    atomic.Bool // it loses some requests and answers
 	takes    atomic.Int64
+	waits    atomic.Int64
 }
 
 func (s *store) Traits() driver.Traits {
@@ -33,6 +34,7 @@ func (s *store) Traits() driver.Traits {
 }
 
 func (s *store) Wait(ctx context.Context, c *driver.Claim) {
+	s.waits.Add(1)
 	if !s.slots.Wait(ctx, s, c) {
 		s.Store.Wait(ctx, c)
 	}
@@ -171,8 +173,10 @@ func TestSlotIsLostWithEitherLock(t *testing.T) {
 
 func TestFirstWaiterDoesNotBlockOthers(t *testing.T) {
 	locks := memory.NewStore()
+	var latest *store
 	acquire := func(n int, opts ...lock.Option) <-chan error {
-		l, done := open(t, &store{Store: locks, noShared: true}), make(chan error, 1)
+		latest = &store{Store: locks, noShared: true}
+		l, done := open(t, latest), make(chan error, 1)
 		go func() {
 			_, err := l.Acquire(expect.Context(t), "pool", append(opts, lock.Slots(n))...)
 			done <- err
@@ -185,7 +189,7 @@ func TestFirstWaiterDoesNotBlockOthers(t *testing.T) {
 	acquire(2, lock.MaxWait(time.Hour)) // gets the gate, and has no use for slot 2
 	awaitEntries(t, locks, 4)
 	second := acquire(3)
-	time.Sleep(100 * time.Millisecond)
+	expect.Within(t, time.Minute, "the second waits for the gate", func() bool { return latest.waits.Load() > 0 })
 	locks.Break(slot.Name("pool", 2))
 	expect.OK(t, <-second)
 }
