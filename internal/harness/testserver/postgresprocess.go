@@ -85,7 +85,12 @@ func startPostgresProcess(ctx context.Context, o PostgresOptions) (_ *Postgres, 
 			"-c", "fast", "-X", "stream", "-R", "--no-sync")
 	}
 	make.Dir = home
-	if err := as.Run(make); err != nil {
+	if o.Stock || o.StandbyOf != nil { // stock servers have distinct system identifiers, as real ones do
+		err = as.Run(make)
+	} else {
+		err = initOrCopy(bin, data, as, func() error { return as.Run(make) })
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := p.Start(); err != nil {
