@@ -6,6 +6,8 @@ import (
 	"flag"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,12 +27,38 @@ const (
 	waitLimit = 20 * time.Second // for an event; less than ttl, so that no expiry can stand in for it
 )
 
-// TestMain runs four tests at a time by default. They mostly wait, but each starts a JVM.
+// TestMain runs four tests at a time by default. They mostly wait, but many start a JVM.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
 	m.Run()
+	if shared.server != nil {
+		_ = shared.server.Stop()
+	}
+}
+
+var shared struct {
+	start    sync.Once
+	server   *testserver.ZooKeeper
+	prefixes atomic.Int64
+}
+
+// sharedServer is for tests that neither disturb the server nor read its figures. The options
+// have a prefix of the test's own.
+func sharedServer(t testing.TB) (*testserver.ZooKeeper, Options) {
+	t.Helper()
+	o := testserver.ZooKeeperOptions{Own: true}
+	shared.start.Do(func() {
+		if z, err := testserver.StartZooKeeper(context.Background(), o); err == nil {
+			shared.server = z
+		}
+	})
+	z := shared.server
+	if z == nil {
+		z = testserver.NeedZooKeeper(t, o) // which says why there is none
+	}
+	return z, Options{Tick: z.Tick, Prefix: "/test" + strconv.FormatInt(shared.prefixes.Add(1), 10)}
 }
 
 var must, within = expect.OK, expect.Within

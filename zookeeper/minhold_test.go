@@ -12,10 +12,10 @@ import (
 
 func TestBreakFreesAReleasedLock(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	other := lockerOn(t, z.Addrs(), options(z))
+	z, o := sharedServer(t)
+	other := lockerOn(t, z.Addrs(), o)
 	for name, kind := range kinds {
-		l := lockerOn(t, z.Addrs(), options(z))
+		l := lockerOn(t, z.Addrs(), o)
 		h, err := l.Acquire(expect.Context(t), name, kind, lock.TTL(2*time.Minute), lock.MinHold(time.Minute), lock.Owner("cron"))
 		must(t, err)
 		must(t, h.Release(t.Context()))

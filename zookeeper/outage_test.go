@@ -98,9 +98,9 @@ func TestWholeStoreAway_Long(t *testing.T) {
 // A node belongs to a claim only if it is of the claim's session, whatever its name.
 func TestNodeOfAnotherSession(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	c := admin(t, z)
-	st := storeOn(t, z.Addrs(), options(z))
+	st := storeOn(t, z.Addrs(), o)
 	claim := waiting(st, "n")
 	_, err := c.CreateContainer(st.queue("n"), nil, zk.FlagContainer, zk.WorldACL(zk.PermAll))
 	must(t, err)
@@ -233,9 +233,9 @@ func TestGoesFarAway_Long(t *testing.T) {
 // node for good, even if the name's node did not exist.
 func TestCallsThatEndEarly(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	c := admin(t, z)
-	st := storeOn(t, z.Addrs(), options(z))
+	st := storeOn(t, z.Addrs(), o)
 	must(t, taken(t, st, "warm").Free(t.Context()))
 	var wg sync.WaitGroup
 	var ended atomic.Int64
@@ -258,7 +258,7 @@ func TestCallsThatEndEarly(t *testing.T) {
 	if ended.Load() < 20 {
 		t.Errorf("only %d ended early: the test is wrong", ended.Load())
 	}
-	within(t, waitLimit, "no name's node is left", func() bool { return len(childrenOf(t, c, defaultPrefix)) == 0 })
+	within(t, waitLimit, "no name's node is left", func() bool { return len(childrenOf(t, c, o.Prefix)) == 0 })
 }
 
 // A Locker has one session for a TTL, however often the servers restart, and

@@ -206,10 +206,10 @@ func TestOrderIsThatOfCreation(t *testing.T) {
 // A request whose answer was lost is found again, once it cannot come any more.
 func TestLostAnswer(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	c := admin(t, z)
 	p := proxyTo(t, z)
-	st := storeOn(t, []string{p.Addr()}, options(z))
+	st := storeOn(t, []string{p.Addr()}, o)
 	// The queue's node must be there, or the first answer lost is another's.
 	queue := st.queue("n")
 	_, err := c.Create(queue, nil, 0, zk.WorldACL(zk.PermAll)) // no container, which the server would remove
@@ -269,9 +269,9 @@ func TestLookedForBehindATransaction(t *testing.T) {
 // ends with its last one.
 func TestUnconfirmedReleaseRetiresTheSession(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	c := admin(t, z)
-	st := storeOn(t, z.Addrs(), options(z))
+	st := storeOn(t, z.Addrs(), o)
 	stuck, other := taken(t, st, "stuck"), taken(t, st, "other")
 	node := stateOf(stuck).node
 	done, cancel := context.WithCancel(t.Context())
@@ -300,9 +300,9 @@ func TestUnconfirmedReleaseRetiresTheSession(t *testing.T) {
 // node for a holder's.
 func TestTryCreatesNothing(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	c := admin(t, z)
-	st := storeOn(t, z.Addrs(), options(z))
+	st := storeOn(t, z.Addrs(), o)
 	held := taken(t, st, "n")
 	_, before, err := c.Exists(st.queue("n"))
 	must(t, err)
@@ -327,8 +327,8 @@ func TestTryCreatesNothing(t *testing.T) {
 // about the last two ticks.
 func TestAnswerProvesWhatWasTwoTicksBefore(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	c := taken(t, storeOn(t, z.Addrs(), options(z)), "n")
+	z, o := sharedServer(t)
+	c := taken(t, storeOn(t, z.Addrs(), o), "n")
 	s := c.Data.(*claimState).s
 	for range 5 {
 		time.Sleep(z.Tick) // the session's proof grows older

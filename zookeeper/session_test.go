@@ -22,12 +22,12 @@ import (
 // A connection that is cut for a short time loses no lock.
 func TestBlipIsSurvived(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	c, p := admin(t, z), proxyTo(t, z)
-	l := lockerOn(t, []string{p.Addr()}, options(z))
+	l := lockerOn(t, []string{p.Addr()}, o)
 	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
-	queue := "/interlock/n~"
+	queue := o.Prefix + "/n~"
 	before := childrenOf(t, c, queue)
 	for range 3 {
 		p.SetMode(faultproxy.Refuse)
@@ -46,9 +46,9 @@ func TestBlipIsSurvived(t *testing.T) {
 // If a connection stays cut, the lock ends before another client gets it.
 func TestCutEndsTrustFirst(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
+	z, o := sharedServer(t)
 	p := proxyTo(t, z)
-	l, other := lockerOn(t, []string{p.Addr()}, options(z)), lockerOn(t, z.Addrs(), options(z))
+	l, other := lockerOn(t, []string{p.Addr()}, o), lockerOn(t, z.Addrs(), o)
 	const long = 6 * time.Second
 	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
@@ -92,8 +92,8 @@ func TestCutEndsTrustFirst(t *testing.T) {
 // one.
 func TestExpiredFromOutside(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	l, st := withStore(t, z.Addrs(), options(z))
+	z, o := sharedServer(t)
+	l, st := withStore(t, z.Addrs(), o)
 	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
 	s := sessionOf(t, st, ttl)
@@ -216,8 +216,8 @@ func TestDataWiped(t *testing.T) {
 // that session again would take longer than to make another.
 func TestOldSessionOfWhoGaveUp(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	st := storeOn(t, z.Addrs(), options(z))
+	z, o := sharedServer(t)
+	st := storeOn(t, z.Addrs(), o)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := st.connect(ctx, shortTTL, probeTimeout); err == nil {

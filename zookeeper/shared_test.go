@@ -4,15 +4,13 @@ import (
 	"testing"
 
 	"github.com/go-zookeeper/zk"
-
-	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // If a claim writes a slot number that another has just taken, it then takes another one.
 func TestSlotOfAnother(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	st, admin := storeOn(t, z.Addrs(), options(z)), admin(t, z)
+	z, o := sharedServer(t)
+	st, admin := storeOn(t, z.Addrs(), o), admin(t, z)
 	holder, next := taken(t, st, "n"), waiting(st, "n")
 	next.Others = 2
 	if err := next.Take(t.Context()); err == nil {

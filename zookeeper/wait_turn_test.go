@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -23,7 +24,14 @@ func TestWaiterThatWonKeepsTheLock(t *testing.T) {
 	must(t, err)
 	won, got := expect.InBackground(t, second, "n"), make(chan error, 1)
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
-	time.Sleep(2 * markDelay) // and says so
+	c := admin(t, z)
+	within(t, waitLimit, "its node is marked as waiting", func() bool {
+		return slices.ContainsFunc(childrenOf(t, c, "/interlock/n~"), func(name string) bool {
+			_, stat, err := c.Exists("/interlock/n~/" + name)
+			must(t, err)
+			return stat.Version == waitingVersion
+		})
+	})
 	go func() {
 		_, err := third.Acquire(expect.Context(t), "n")
 		got <- err
@@ -45,8 +53,8 @@ func TestWaiterThatWonKeepsTheLock(t *testing.T) {
 // lock. And a waiter whose node was deleted must not get the lock.
 func TestTurnIsTakenOnce(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	st, admin := storeOn(t, z.Addrs(), options(z)), admin(t, z)
+	z, o := sharedServer(t)
+	st, admin := storeOn(t, z.Addrs(), o), admin(t, z)
 	for what, write := range map[string]func(p *claimState) error{
 		"never came": func(*claimState) error { return nil },
 		"came, and had no answer": func(p *claimState) error {
@@ -97,8 +105,8 @@ func TestTurnIsTakenOnce(t *testing.T) {
 // another holder is before it.
 func TestDeadWaiterForASlot(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	st := storeOn(t, z.Addrs(), options(z))
+	z, o := sharedServer(t)
+	st := storeOn(t, z.Addrs(), o)
 	var claims []*expect.Claim
 	for i := range 4 {
 		c := waiting(st, "n")
@@ -124,8 +132,8 @@ func TestDeadWaiterForASlot(t *testing.T) {
 // Waiters that died together cost a live one little more than one of them does.
 func TestManyDeadWaiters(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	st := storeOn(t, z.Addrs(), options(z))
+	z, o := sharedServer(t)
+	st := storeOn(t, z.Addrs(), o)
 	holder := taken(t, st, "n")
 	for range 15 {
 		dead := waiting(st, "n")
@@ -154,8 +162,8 @@ func TestManyDeadWaiters(t *testing.T) {
 // whole time for its turn.
 func TestNobodyIsDeadForAnOutage(t *testing.T) {
 	t.Parallel()
-	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
-	st := storeOn(t, z.Addrs(), options(z))
+	z, o := sharedServer(t)
+	st := storeOn(t, z.Addrs(), o)
 	holder, next, last := taken(t, st, "n"), waiting(st, "n"), waiting(st, "n")
 	_ = next.Take(t.Context())
 	_ = last.Take(t.Context())
