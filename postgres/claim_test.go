@@ -116,9 +116,9 @@ func TestSecondFreeFreesNothingElse(t *testing.T) {
 	}
 	taken, freed := make(chan error, 1), make(chan error, 1)
 	go func() { taken <- second.Take(t.Context()) }()
-	time.Sleep(50 * time.Millisecond) // it comes first: else the test proves nothing, but does not fail
+	within(t, 15*time.Second, "the Take is next in line for the session", func() bool { return len(on.pipeline.gate) > 0 })
 	go func() { freed <- first.Free(t.Context()) }()
-	time.Sleep(50 * time.Millisecond)
+	time.Sleep(50 * time.Millisecond) // nothing shows that the free waits behind it
 	p.SetMode(faultproxy.Pass)
 	must(t, <-taken)
 	must(t, <-freed)

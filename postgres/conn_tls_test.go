@@ -53,7 +53,12 @@ func TestTLS(t *testing.T) {
 	encrypt(t, s, admin)
 	st := storeOn(t, strings.Replace(s.URL(), "sslmode=disable", "sslmode=require", 1), Options{})
 	holder := expect.Take(t, st, "n")
-	time.Sleep(5 * watchDelay) // it is read ahead
+	on := holder.Data.(*claimState).s
+	within(t, 15*time.Second, "the watcher reads the idle connection", func() bool {
+		on.conn.mu.Lock()
+		defer on.conn.mu.Unlock()
+		return on.conn.watched
+	})
 	must(t, holder.Renew(t.Context()))
 	for range 5 {
 		w := expect.NewClaim(st, "n")
@@ -64,7 +69,6 @@ func TestTLS(t *testing.T) {
 		cancel()
 		within(t, 15*time.Second, "the waiter is gone", func() bool { return w.Free(t.Context()) == nil })
 	}
-	on := holder.Data.(*claimState).s
 	ctx, cancel := context.WithTimeout(t.Context(), slice/4)
 	defer cancel()
 	_, _ = on.value(ctx, &statement{"test_sleep", "SELECT pg_sleep(0.4)"})

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -82,6 +83,31 @@ func storeOn(t testing.TB, url string, o Options) *store {
 	must(t, err)
 	t.Cleanup(func() { must(t, st.Close()) })
 	return st
+}
+
+// withStore returns a Locker and its store.
+func withStore(t testing.TB, url string, opts ...lock.SetupOption) (lock.Locker, *store) {
+	t.Helper()
+	st, err := storeFromPool(t.Context(), poolOf(t, url), Options{})
+	must(t, err)
+	l, err := lock.New(st, opts...)
+	must(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	return l, st
+}
+
+// awaitTickets waits until n claims of the store wait for locks.
+func awaitTickets(t testing.TB, st *store, n int) {
+	t.Helper()
+	within(t, 15*time.Second, fmt.Sprintf("%d claims wait", n), func() bool {
+		st.waiters.mu.Lock()
+		defer st.waiters.mu.Unlock()
+		tickets := 0
+		for _, w := range st.waiters.active {
+			tickets += len(w.tickets)
+		}
+		return tickets == n
+	})
 }
 
 func lockerOn(t testing.TB, url string, o Options, opts ...lock.SetupOption) lock.Locker {

@@ -46,14 +46,15 @@ func TestSilenceIsFoundSoonWhateverTheTTL(t *testing.T) {
 // lock that is free meanwhile on the session that it has.
 func TestWaiterBehindAFullPooler(t *testing.T) {
 	t.Parallel()
-	pooler := testserver.NeedPgBouncer(t, own(t), "session", "default_pool_size = 2")
+	s := own(t)
+	pooler := testserver.NeedPgBouncer(t, s, "session", "default_pool_size = 2")
 	holder, l := lockerOn(t, pooler.URL(), Options{}), lockerOn(t, pooler.URL(), Options{})
 	h, err := holder.Acquire(expect.Context(t), "n")
 	must(t, err)
 	mine, err := l.Acquire(expect.Context(t), "mine")
 	must(t, err)
 	waiter := acquireInBackground(t, l, "n")
-	time.Sleep(300 * time.Millisecond) // it waits for a connection: else the test proves nothing, but does not fail
+	waitsFor(t, poolOf(t, s.URL()), "n", 2)
 	must(t, h.Release(t.Context()))
 	began := time.Now()
 	won := next(t, "a waiter behind a full pooler", waiter)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,7 +43,8 @@ func TestReadersWaitBehindAWriter(t *testing.T) {
 func TestReadersWaitTogether(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
-	l, writer := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl)), lockerOn(t, s.URL(), Options{})
+	l, st := withStore(t, s.URL(), lock.TTL(ttl))
+	writer := lockerOn(t, s.URL(), Options{})
 	h, err := writer.Acquire(expect.Context(t), "n")
 	must(t, err)
 	var readers []<-chan *lock.Handle
@@ -50,7 +52,7 @@ func TestReadersWaitTogether(t *testing.T) {
 		readers = append(readers, acquireInBackground(t, l, "n", lock.Shared()))
 	}
 	waitsFor(t, poolOf(t, s.URL()), "n", 2)
-	time.Sleep(slice) // they wait: that it takes longer would only make the test easier
+	awaitTickets(t, st, len(readers))
 	must(t, h.Release(t.Context()))
 	var all []*lock.Handle
 	for _, r := range readers {
@@ -118,16 +120,18 @@ func TestTransactionBesideReaders(t *testing.T) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel()
+	var reads atomic.Int64
+	read := func(context.Context, *lock.Handle) error { reads.Add(1); time.Sleep(3 * slice); return nil }
 	for i := range 3 {
 		l := lockerOn(t, s.URL(), Options{})
 		reading.Go(func() {
 			time.Sleep(time.Duration(i) * slice)
 			for ctx.Err() == nil {
-				_ = lock.Do(ctx, l, "n", func(context.Context, *lock.Handle) error { time.Sleep(3 * slice); return nil }, lock.Shared())
+				_ = lock.Do(ctx, l, "n", read, lock.Shared())
 			}
 		})
 	}
-	time.Sleep(4 * slice)
+	within(t, 15*time.Second, "a reader has begun its second read", func() bool { return reads.Load() > 3 })
 	for i := range 3 {
 		tx, err := admin.Begin(ctx)
 		must(t, err)

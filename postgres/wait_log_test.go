@@ -87,7 +87,10 @@ func TestWaitersWithoutPLpgSQL(t *testing.T) {
 	defer cancel()
 	pool, done := poolOf(t, url), make(chan error, 1)
 	go func() { done <- pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { return InTx(ctx, tx, "", "other") }) }()
-	time.Sleep(3 * slice)
+	admin := poolOf(t, s.URL())
+	waitsFor(t, admin, "n", 2)
+	waitsFor(t, admin, "other", 2)
+	time.Sleep(3 * slice) // their statements time out and are repeated
 	must(t, h.Release(t.Context()))
 	must(t, other.Release(t.Context()))
 	must(t, next(t, "the lock, once it is free", waiter).Release(t.Context()))

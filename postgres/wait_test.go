@@ -333,7 +333,8 @@ func TestLockerBesideProgramsThatBlock(t *testing.T) {
 func TestNoNameStarves(t *testing.T) {
 	t.Parallel()
 	s := databaseFor(t)
-	l, holder := lockerOn(t, s.URL(), Options{}), lockerOn(t, s.URL(), Options{})
+	l, st := withStore(t, s.URL())
+	holder := lockerOn(t, s.URL(), Options{})
 	ctx, cancel := context.WithCancel(expect.Context(t))
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
@@ -344,7 +345,7 @@ func TestNoNameStarves(t *testing.T) {
 		must(t, err)
 		waiting.Go(func() { _, _ = l.Acquire(ctx, name) })
 	}
-	time.Sleep(500 * time.Millisecond) // they wait: that it takes longer would only make the test easier
+	awaitTickets(t, st, 12)
 	for range 3 {
 		busy := lockerOn(t, s.URL(), Options{})
 		waiting.Go(func() {
