@@ -190,16 +190,16 @@ func TestCommandOfAnotherUser(t *testing.T) {
 	if err := errors.Join(os.Mkdir(locks, 0o777), os.Chmod(locks, 0o777), os.Chmod(dir, 0o755), os.Chmod(sudo, 0o755|os.ModeSetuid)); err != nil {
 		t.Fatal(err)
 	}
-	p := startWith(t, func(c *exec.Cmd) {
+	p := startLoggedWith(t, func(c *exec.Cmd) {
 		c.Path = own
 		c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	}, "file://"+locks, "--ttl=600ms", "n", "--", sudo, "--reuid=0", "--clear-groups", "sh", "-c", "echo ready; read x")
 	p.expect("ready")
 	removeLock(t, locks)
-	time.Sleep(takenGrace + 2*time.Second)
+	p.says("another user")
 	p.closeInput()
 	p.mustEnd(exitLost)
-	if text := p.errors(); !strings.Contains(text, "another user") || !strings.Contains(text, "kill -s KILL -- -") {
+	if text := p.text(); !strings.Contains(text, "kill -s KILL -- -") {
 		t.Errorf("interlock said: %s", text)
 	}
 }

@@ -98,6 +98,7 @@ func TestShortestTTLOnStockZooKeeper_Long(t *testing.T) {
 }
 
 func TestConflictExitCode(t *testing.T) {
+	t.Parallel()
 	url := fileURL(t)
 	start(t, url, "-E", "0", "n", "--", "sh", "-c", "exit 75").mustEnd(75)
 	take(t, rival(t, url), "n")

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -39,6 +40,7 @@ func TestMain(m *testing.M) {
 	// The race detector lets each process sleep for a second before it ends.
 	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	heedSignals()
+	_ = flag.Set("test.parallel", "4") // they wait most of the time
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "interlock-test-")
 		if err != nil {
@@ -47,7 +49,7 @@ func TestMain(m *testing.M) {
 		}
 		defer os.RemoveAll(dir)
 		program = filepath.Join(dir, "interlock")
-		build := exec.Command("go", "build", expect.RaceFlag(), "-o", program, ".")
+		build := exec.Command("go", "build", expect.RaceFlag(), "-ldflags=-s -w", "-o", program, ".")
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, "build interlock:", err)
@@ -218,11 +220,7 @@ func look(t *testing.T, args ...string) (out, errOut string, code int) {
 // poll waits until ok reports true.
 func poll(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
+	expect.Within(t, patience, what, ok)
 }
 
 // rival is a Locker of the test's own on the same store.
@@ -315,6 +313,7 @@ func oneHumanLine(t *testing.T, stderr string, parts ...string) {
 
 // The error for a mistake says what to type, and never shows a password.
 func TestMistakes(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		args string
 		code int

@@ -21,6 +21,7 @@ import (
 )
 
 func TestRedisTwoRunsExclude(t *testing.T) {
+	t.Parallel()
 	testExclusion(t, testserver.NeedRedis(t, testserver.RedisOptions{}).URL())
 }
 
@@ -111,6 +112,7 @@ func TestRedisRemovedKeyAndStoppedInterlock(t *testing.T) {
 
 // While the server is away, watch does not say that the lock is free; afterwards it does.
 func TestRedisAwayIsNotFree(t *testing.T) {
+	t.Parallel()
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Dir: t.TempDir()})
 	name := "n\x01"
 	out, outWrite, err := os.Pipe()
@@ -217,6 +219,7 @@ func TestRedisUnavailable(t *testing.T) {
 
 // With --wait interlock also waits for the store.
 func TestRedisWaitsForTheStore(t *testing.T) {
+	t.Parallel()
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Dir: t.TempDir()})
 	if err := server.Kill(); err != nil {
 		t.Fatal(err)

@@ -82,7 +82,10 @@ func TestGuardByHandIsMisuse(t *testing.T) {
 	}
 }
 
-func TestTwoRunsExclude(t *testing.T) { testExclusion(t, fileURL(t)) }
+func TestTwoRunsExclude(t *testing.T) {
+	t.Parallel()
+	testExclusion(t, fileURL(t))
+}
 
 func testExclusion(t *testing.T, url string) {
 	holder := start(t, url, "--owner", "the first", "n", "--", "sh", "-c", "echo ready; read x")
@@ -271,6 +274,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 }
 
 func TestMinHold(t *testing.T) {
+	t.Parallel()
 	url := fileURL(t)
 	l := rival(t, url)
 	start(t, url, "--min-hold=1h", "long", "--", "echo", "done").expect("done")
@@ -325,6 +329,7 @@ func TestJSON(t *testing.T) {
 }
 
 func TestNoSecretInMessages(t *testing.T) {
+	t.Parallel()
 	const secret = "S3CR3T"
 	for _, url := range []string{
 		"redis://user:" + secret + "@127.0.0.1:1",

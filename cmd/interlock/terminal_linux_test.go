@@ -220,6 +220,7 @@ func TestTerminalInputWithoutAShell(t *testing.T) {
 }
 
 func TestTerminalTellsOfAnOutage(t *testing.T) {
+	t.Parallel()
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Dir: t.TempDir()})
 	l, err := lock.Open(t.Context(), server.URL(), lock.Owner("web-1"))
 	if err != nil {

@@ -24,12 +24,17 @@ type logged struct {
 
 func startLogged(t *testing.T, url string, args ...string) logged {
 	t.Helper()
+	return startLoggedWith(t, func(*exec.Cmd) {}, url, args...)
+}
+
+func startLoggedWith(t *testing.T, change func(*exec.Cmd), url string, args ...string) logged {
+	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	return logged{startWith(t, func(c *exec.Cmd) { c.Stderr = f }, url, args...), f.Name()}
+	return logged{startWith(t, func(c *exec.Cmd) { c.Stderr = f; change(c) }, url, args...), f.Name()}
 }
 
 func (p logged) text() string {
