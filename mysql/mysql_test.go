@@ -26,6 +26,7 @@ var must = expect.OK
 
 // TestOneServer starts one for all tests that need no other.
 func TestOneServer(t *testing.T) {
+	t.Parallel()
 	server := testserver.NeedMariaDB(t)
 	for name, test := range map[string]func(*testing.T, *testserver.MariaDB){
 		"two claims of one name on one connection": twoClaims,

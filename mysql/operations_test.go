@@ -25,6 +25,7 @@ import (
 )
 
 func TestOperations(t *testing.T) {
+	t.Parallel()
 	server := testserver.NeedMariaDBWith(t, testserver.MariaDBOptions{Stock: true})
 	t.Run("NDB is refused", func(t *testing.T) { ndbRefused(t, server) })
 	t.Run("a hidden reset is noticed", func(t *testing.T) { hiddenReset(t, server) })

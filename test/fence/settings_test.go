@@ -85,6 +85,7 @@ func onPostgres(t *testing.T, settings []string, test func(t *testing.T, p *test
 }
 
 func TestRolesWithOwnSchemas(t *testing.T) {
+	t.Parallel()
 	onPostgres(t, nil, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
 		admin := connect(t, "pgx", p.URL())
 		exec(t, admin, "CREATE ROLE api LOGIN; CREATE ROLE worker LOGIN; CREATE SCHEMA AUTHORIZATION api; CREATE SCHEMA AUTHORIZATION worker")
@@ -125,6 +126,7 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 }
 
 func TestSchemaPerTenant(t *testing.T) {
+	t.Parallel()
 	onPostgres(t, nil, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
 		exec(t, connect(t, "pgx", p.URL()), `CREATE SCHEMA a; CREATE SCHEMA "b-1"`)
 		for i, schema := range []string{"a", "public", "b-1"} {
@@ -137,6 +139,7 @@ func TestSchemaPerTenant(t *testing.T) {
 }
 
 func TestTokenSurvivesCrashWithAsynchronousCommit(t *testing.T) {
+	t.Parallel()
 	onPostgres(t, []string{"synchronous_commit=off", "wal_writer_delay=10s"}, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
 		w := open(p.URL())
 		must(t, w.migrate())
@@ -150,6 +153,7 @@ func TestTokenSurvivesCrashWithAsynchronousCommit(t *testing.T) {
 }
 
 func TestStoppedWriterDoesNotBlockTheNext(t *testing.T) {
+	t.Parallel()
 	test := func(t *testing.T, w writer, token lock.Token) {
 		must(t, w.migrate())
 		locker, err := lock.New(memory.NewStore())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"flag"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -23,6 +24,11 @@ import (
 )
 
 var must = expect.OK
+
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // they wait most of the time
+	m.Run()
+}
 
 // These schemes give the conformance suite, and its child processes, a user's sql.DB.
 func init() {
