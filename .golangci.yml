@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  build-tags: [compat]
+  build-tags: [compat, oldest]
 
 linters:
   default: all

@@ -1,7 +1,7 @@
 # What a developer types. The work itself is in scripts/, which CI calls too.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test long extra record acceptance operations compat quick lint bench soak containers release
+.PHONY: help demo test long extra oldest record acceptance operations compat quick lint bench soak containers release
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -17,6 +17,9 @@ long: ## the long tests: slow scenarios, mutants and the simulator
 
 extra: ## the tests on kube-apiserver and MySQL, which it installs with micromamba
 	scripts/test extra
+
+oldest: ## short conformance with the oldest clients that each go.mod names
+	scripts/oldest
 
 record: ## the failure scenarios of docs/record.md, with Interlock and other libraries; each release runs it
 	scripts/test record
