@@ -72,7 +72,7 @@ func takeNamed(l lock.Locker, name string, slots int, own ...lock.Option) takeFu
 func (o *lockOptions) acquire(ctx context.Context, r *reporter, l lock.Locker, name string, take takeFunc) (*lock.Handle, error) {
 	why := slowStore
 	if o.wait.set {
-		why = lockReason(l, name)
+		why = lockReason(r, l, name)
 	}
 	defer r.await(plainText(name), why)()
 	// A wait that ends before the store's first reply looks like an outage, so try first.
@@ -108,7 +108,7 @@ func (o *lockOptions) mayRetry(err error) bool {
 const shortWait = 8 * time.Second
 
 // lockReason asks the store who has the lock name.
-func lockReason(l lock.Locker, name string) reasonFunc {
+func lockReason(r *reporter, l lock.Locker, name string) reasonFunc {
 	return func(ctx context.Context, waited time.Duration) waitReason {
 		ctx, cancel := context.WithTimeout(ctx, slowAnswer)
 		defer cancel()
@@ -120,7 +120,8 @@ func lockReason(l lock.Locker, name string) reasonFunc {
 		case waited < slowAnswer:
 			return waitReason{}
 		}
-		return waitReason{text: "not granted yet"}
+		text := r.withLastError("not granted yet")
+		return waitReason{text: text, id: text}
 	}
 }
 

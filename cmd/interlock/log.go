@@ -3,12 +3,16 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/interlock-go/lock"
 )
 
 // reporter writes messages to standard error: as JSON for programs, or for people as
@@ -20,6 +24,16 @@ type reporter struct {
 	secrets  secrets
 	warnings io.Writer     // gets the store's warnings, and the reports of waits
 	outages  chan struct{} // gets a value when the Locker warns about a lock
+
+	lastError atomic.Pointer[string] // why the Locker is retrying an acquisition or a renewal, or nil
+}
+
+// withLastError adds the store's error to text, if the Locker is retrying after one.
+func (r *reporter) withLastError(text string) string {
+	if cause := r.lastError.Load(); cause != nil {
+		return text + "; last error: " + *cause
+	}
+	return text
 }
 
 func newReporter(asJSON, quiet bool) *reporter {
@@ -48,37 +62,55 @@ func (r *reporter) logger() *slog.Logger {
 	if r.log != nil {
 		return r.log
 	}
-	return slog.New(warningHandler{slog.DiscardHandler, r.warnings, r.outages})
+	return slog.New(warningHandler{slog.DiscardHandler, r.warnings, r.outages, &r.lastError})
 }
 
 // warningHandler prints a Locker's warnings about its store. It drops those about one
 // lock, whose outcome the command reports itself.
 type warningHandler struct {
 	slog.Handler
-	w       io.Writer
-	outages chan<- struct{}
+	w         io.Writer
+	outages   chan<- struct{}
+	lastError *atomic.Pointer[string]
 }
 
 func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
-	return level >= slog.LevelWarn
+	return level >= slog.LevelInfo
 }
 
 func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 	parts := []string{strings.TrimPrefix(record.Message, "lock: ")}
 	for a := range record.Attrs {
 		if a.Key == "name" {
-			select {
-			case h.outages <- struct{}{}:
-			default:
-			}
+			h.handleLockRecord(record)
 			return nil
 		}
 		if a.Key != "backend" {
 			parts = append(parts, a.Value.String())
 		}
 	}
+	if record.Level < slog.LevelWarn {
+		return nil
+	}
 	_, err := fmt.Fprintln(h.w, "interlock: warning: "+oneLine(strings.Join(parts, ": ")))
 	return err
+}
+
+// handleLockRecord notes that the Locker has begun to retry, or has recovered.
+func (h warningHandler) handleLockRecord(record slog.Record) {
+	if record.Level < slog.LevelWarn {
+		h.lastError.Store(nil)
+		return
+	}
+	for a := range record.Attrs {
+		if err, ok := a.Value.Any().(error); ok && errors.Is(err, lock.ErrUnavailable) {
+			h.lastError.Store(new(err.Error()))
+		}
+	}
+	select {
+	case h.outages <- struct{}{}:
+	default:
+	}
 }
 
 // background writes to standard error from a goroutine of its own. Whoever reads the log may

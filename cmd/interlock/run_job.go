@@ -90,7 +90,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 		return exitOS
 	}
 	if end.atOnce { // do not wait for a store that may be away
-		r.fail("lost", o.lossText(h.Name(), h.Err(), end))
+		r.fail("lost", r.withLastError(o.lossText(h.Name(), h.Err(), end)))
 		return exitLost
 	}
 	code := o.finish(r, s, locker, h, end, passOn)
@@ -156,7 +156,7 @@ func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lo
 		r.fail("unavailable", err.Error())
 		code = exitUnavailable
 	case lost, end.told:
-		r.fail("lost", o.lossText(h.Name(), err, end))
+		r.fail("lost", r.withLastError(o.lossText(h.Name(), err, end)))
 	case err != nil:
 		r.warn("release", err.Error())
 	}
