@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 
 	tclog "github.com/testcontainers/testcontainers-go/log"
@@ -38,7 +39,7 @@ func run() error {
 	if err := errors.Join(os.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true"), os.Setenv("INTERLOCK_PULL", "never")); err != nil {
 		return err
 	}
-	tclog.SetDefault(tclog.NewNoopLogger())
+	tclog.SetDefault(log.New(io.Discard, "", 0))
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
