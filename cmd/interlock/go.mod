@@ -5,9 +5,9 @@ go 1.26.0
 
 require (
 	github.com/go-analyze/charts v0.6.4
-	github.com/interlock-go/lock v0.0.0-20261227005450-533a8b1983e9
-	github.com/interlock-go/lock/internal/harness/torture v0.0.0-20261227005450-533a8b1983e9
-	github.com/interlock-go/lock/mysql v0.0.0-20261227005450-533a8b1983e9
+	github.com/interlock-go/lock v0.0.0-20261227052534-0fda30b4eca3
+	github.com/interlock-go/lock/internal/harness/torture v0.0.0-20261227052534-0fda30b4eca3
+	github.com/interlock-go/lock/mysql v0.0.0-20261227052534-0fda30b4eca3
 	github.com/netresearch/go-cron v0.19.0
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/spf13/cobra v1.10.2
@@ -24,6 +24,8 @@ require (
 	github.com/modern-go/reflect2 v1.0.3-0.20250322232337-35a7c28c31ee // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/x448/float16 v0.8.4 // indirect
+	go.opentelemetry.io/otel v1.45.0 // indirect
+	go.opentelemetry.io/otel/sdk/metric v1.45.0 // indirect
 	go.yaml.in/yaml/v2 v2.4.4 // indirect
 	golang.org/x/oauth2 v0.36.0 // indirect
 	golang.org/x/time v0.15.0 // indirect
@@ -55,7 +57,7 @@ require (
 	github.com/golang/protobuf v1.5.4 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
-	github.com/interlock-go/lock/kubernetes v0.0.0-20261227005450-533a8b1983e9
+	github.com/interlock-go/lock/kubernetes v0.0.0-20261227052534-0fda30b4eca3
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/pgx/v5 v5.13.0 // indirect
@@ -64,9 +66,6 @@ require (
 	go.etcd.io/etcd/api/v3 v3.7.4 // indirect
 	go.etcd.io/etcd/client/pkg/v3 v3.7.4 // indirect
 	go.etcd.io/etcd/client/v3 v3.7.4 // indirect
-	go.opentelemetry.io/otel/metric v1.45.0 // indirect
-	go.opentelemetry.io/otel/sdk v1.45.0 // indirect
-	go.opentelemetry.io/otel/trace v1.45.0 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.28.0 // indirect
