@@ -58,6 +58,7 @@ type nodeState struct {
 	offered    bool  // a message said that the lock is free for this claim
 	clear      bool  // the server said that nothing is there
 	swept      bool  // it is in the sweeper's list; guarded by the sweeper's mu
+	releasing  bool  // it is in a request of the sweeper; guarded likewise
 }
 
 func (s *store) stateOf(c *driver.Claim) *claimState {

@@ -8,19 +8,25 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/rtt"
 )
 
 // sweeper frees what is left of claims at one server. It tries until the server confirms
 // that, or the time to live has passed. It makes one request at a time for all claims
 // together. So a server that hangs costs one connection and one goroutine, and is not
 // flooded when it goes on.
+//
+// While a distant server answers, requests overlap, so that a release does not wait a round trip
+// for another. A claim is never in two of them: recordRelease needs its answers in order.
 type sweeper struct {
 	node *node
 	work func() // calls run
 
 	mu      sync.Mutex
 	pending []*claimState
-	running bool
+	running int  // goroutines in run
+	failing bool // the last request left something to repeat
+	rtt     rtt.Estimator
 	closed  bool
 	more    chan struct{} // gets a value when pending has grown, or the sweeper was closed
 	done    sync.WaitGroup
@@ -28,6 +34,10 @@ type sweeper struct {
 
 // maxBatch is the greatest number of locks that one request frees.
 const maxBatch = 64
+
+// distantRTT is the round trip from which requests overlap. A nearer server is better served
+// by larger batches.
+const distantRTT = 4 * time.Millisecond
 
 func newSweeper(n *node) *sweeper {
 	w := &sweeper{node: n, more: make(chan struct{}, 1)}
@@ -44,13 +54,20 @@ func (w *sweeper) add(states ...*claimState) {
 	if !w.closed {
 		w.put(states)
 	}
-	if w.running {
+	if w.running > 0 {
 		w.wake()
-	} else if len(w.pending) > 0 {
-		w.running = true
+	}
+	if len(w.pending) > 0 && (w.running == 0 || w.canOverlap()) {
+		w.running++
 		w.done.Add(1)
 		w.node.s.workers.Go(w.work)
 	}
+}
+
+// canOverlap reports whether a further request may begin. Releases get half of the store's
+// calls. w.mu is held.
+func (w *sweeper) canOverlap() bool {
+	return !w.closed && !w.failing && w.rtt.Min() >= distantRTT && w.running < w.node.s.MaxCalls()/2
 }
 
 // put adds the claims that the server still has to free, unless they are in the list. w.mu
@@ -71,7 +88,7 @@ func (w *sweeper) wake() {
 	}
 }
 
-// next returns the claims for the next request.
+// next returns the claims for the next request. If there are none, the caller must end.
 func (w *sweeper) next(room []*claimState) (batch []*claimState, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,20 +96,42 @@ func (w *sweeper) next(room []*claimState) (batch []*claimState, closed bool) {
 		w.dropExpired()
 	}
 	batch = room
-	batch = append(batch, w.pending[:min(len(w.pending), maxBatch)]...)
-	w.pending = slices.Delete(w.pending, 0, len(batch))
-	for _, h := range batch { // they may be added again from now on
-		h.nodes[w.node.i].swept = false
+	w.pending = slices.DeleteFunc(w.pending, func(h *claimState) bool {
+		s := &h.nodes[w.node.i]
+		if s.releasing || len(batch) == maxBatch {
+			return false
+		}
+		s.swept, s.releasing = false, true // it may be added again from now on
+		batch = append(batch, h)
+		return true
+	})
+	if len(batch) == 0 {
+		w.running--
 	}
-	w.running = len(batch) > 0
 	return batch, w.closed
+}
+
+// complete ends the request for batch, and queues the claims in again. It returns false if the
+// caller must end, because one goroutine is enough to repeat requests.
+func (w *sweeper) complete(batch, again []*claimState) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, h := range batch {
+		h.nodes[w.node.i].releasing = false
+	}
+	w.put(again)
+	if w.failing = len(again) > 0; w.failing && w.running > 1 {
+		w.running--
+		return false
+	}
+	return true
 }
 
 // dropExpired removes the claims whose time to live has passed: they need no request. w.mu is held.
 func (w *sweeper) dropExpired() {
 	now, i := driver.Now(), w.node.i
 	w.pending = slices.DeleteFunc(w.pending, func(h *claimState) bool {
-		if !h.isExpired(now) {
+		if h.nodes[i].releasing || !h.isExpired(now) {
 			return false
 		}
 		op, number := h.pendingRelease(i)
@@ -123,13 +162,13 @@ func (w *sweeper) run() {
 		pending := w.node.release(ctx, batch)
 		late := ctx.Err() != nil
 		cancel()
+		if !w.complete(batch, pending) {
+			return
+		}
 		if len(pending) == 0 {
 			timeouts.Reset()
 			continue
 		}
-		w.mu.Lock()
-		w.put(pending)
-		w.mu.Unlock()
 		if closed || sweepDeadline.life.Err() != nil {
 			return // what is left ends by its time to live
 		}
@@ -166,7 +205,8 @@ func (w *sweeper) close() {
 // ask again.
 func (n *node) release(ctx context.Context, states []*claimState) (again []*claimState) {
 	var room [4]operation
-	operations, numbers, asked := room[:0], make([]int64, len(states)), states[:0]
+	var askedRoom [4]*claimState
+	operations, numbers, asked := room[:0], make([]int64, len(states)), askedRoom[:0]
 	for _, h := range states {
 		if !h.needsRelease(n.i) {
 			continue
@@ -179,7 +219,11 @@ func (n *node) release(ctx context.Context, states []*claimState) (again []*clai
 	if len(asked) == 0 {
 		return nil
 	}
+	began := time.Now()
 	answers, clock, err := n.exec(ctx, noGrants, operations)
+	if err == nil {
+		n.sweeper.rtt.Observe(time.Since(began))
+	}
 	for k, h := range asked {
 		answer := any(nil)
 		if err == nil {

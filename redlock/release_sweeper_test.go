@@ -32,3 +32,38 @@ func TestSweeper_EndsWhenTheStoreStops(t *testing.T) {
 		t.Error("the sweeper still repeats requests that can only fail")
 	}
 }
+
+func TestSweeper_OverlapsRequestsToADistantServer(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 1, testserver.RedisOptions{})
+	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
+	w := s.nodes[0].sweeper
+	w.rtt.Observe(distantRTT)
+	ended := func(name string) *claimState {
+		c := expect.NewClaim(s, name)
+		c.TTL = time.Minute
+		must(t, c.Take(t.Context()))
+		state := s.stateOf(&c.Claim)
+		state.end()
+		return state
+	}
+	slow, other := ended("slow"), ended("other")
+	w.running++ // the test makes a request for slow, which gets no answer yet
+	w.put([]*claimState{slow})
+	batch, _ := w.next(nil)
+
+	w.add(slow, other)
+	within(t, 30*time.Second, "the other claim is freed", func() bool { return !other.needsRelease(0) })
+	if !slow.needsRelease(0) {
+		t.Error("a claim was in two requests at once")
+	}
+	if w.complete(batch, batch) {
+		w.run()
+	}
+	within(t, 30*time.Second, "the failed request is repeated", func() bool { return !slow.needsRelease(0) })
+	within(t, 30*time.Second, "the sweeper ends", func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.running == 0
+	})
+}
