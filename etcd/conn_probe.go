@@ -22,13 +22,20 @@ var errGRPCProxy = fmt.Errorf("%w: the endpoint is an etcd grpc-proxy, which doe
 
 var errNoRaftTerm = fmt.Errorf("%w: the server reports no raft term, so renewals cannot be confirmed; use etcd itself, not an emulation such as kine", driver.ErrUnsupported)
 
+// memberLister is a client from 3.6 on. In 3.5, MemberList has no option to do without a quorum.
+type memberLister interface {
+	MemberList(ctx context.Context, opts ...clientv3.OpOption) (*clientv3.MemberListResponse, error)
+}
+
 // listMembers needs no quorum. It returns errGRPCProxy if a proxy made up the list.
 func (st *store) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
 	list, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*clientv3.MemberListResponse, error) {
+		if c, ok := any(st.client).(memberLister); ok {
+			return c.MemberList(ctx, clientv3.WithSerializable())
+		}
 		if st.client.ActiveConnection() == nil { // as with an embedded server
 			return st.client.MemberList(ctx)
 		}
-		// In client 3.5, MemberList has no option to do without a quorum.
 		list, err := clientv3.RetryClusterClient(st.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
 		return (*clientv3.MemberListResponse)(list), clientv3.ContextError(ctx, err)
 	})
