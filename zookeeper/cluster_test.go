@@ -76,7 +76,13 @@ func TestParentsVanish(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	c := admin(t, z)
-	ctx, cancel := context.WithTimeout(t.Context(), expect.Lasts(t, "INTERLOCK_SOAK", 5*time.Second))
+	var lockers []lock.Locker
+	for range 4 {
+		lockers = append(lockers, lockerOn(t, z.Addrs(), options(z)))
+	}
+	// It goes on beyond that time until it has removed a parent, since a busy server is slow.
+	lasts, began := expect.Lasts(t, "INTERLOCK_SOAK", 5*time.Second), time.Now()
+	ctx, cancel := context.WithTimeout(t.Context(), lasts+time.Minute)
 	defer cancel()
 	var wg sync.WaitGroup
 	removed := 0
@@ -90,13 +96,15 @@ func TestParentsVanish(t *testing.T) {
 					removed++
 				}
 			}
+			if removed > 0 && time.Since(began) > lasts {
+				cancel()
+			}
 		}
 	})
 	var mu sync.Mutex
 	last := make(map[string]lock.Token)
 	rounds := 0
-	for range 4 {
-		l := lockerOn(t, z.Addrs(), options(z))
+	for _, l := range lockers {
 		for range 2 {
 			wg.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
