@@ -73,7 +73,12 @@ func TestMain(m *testing.M) {
 
 // TestRecord_AllLibraries plays the scenarios, and fails where Interlock's outcome differs from
 // the page. Another library's is only logged: it changes with its version. make record runs it.
-func TestRecord_AllLibraries(t *testing.T) {
+func TestRecord_AllLibraries(t *testing.T) { playRecord(t, true) }
+
+// TestInterlockOnly_Long plays only Interlock's rows.
+func TestInterlockOnly_Long(t *testing.T) { playRecord(t, false) }
+
+func playRecord(t *testing.T, others bool) {
 	r := readRecord(t)
 	if *update {
 		t.Cleanup(func() { r.write(t) })
@@ -84,6 +89,9 @@ func TestRecord_AllLibraries(t *testing.T) {
 			shared := s.start(t)
 			for _, sc := range scenarios {
 				for _, l := range sc.libraries(s) {
+					if l.name != interlock && !others {
+						continue
+					}
 					t.Run(sc.name+"/"+l.name, func(t *testing.T) {
 						t.Parallel()
 						is := play(t, s, shared, l, sc)
