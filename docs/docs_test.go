@@ -82,7 +82,7 @@ func (s section) replace(t *testing.T, text string) {
 // TestCommandHelp compares docs/command.md with the command's own help.
 func TestCommandHelp(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "interlock")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", expect.RaceFlag(), "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", expect.RaceFlag(), "-ldflags=-s -w", "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
 		t.Fatalf("building the command: %v\n%s", err, out)
 	}
 	out, err := exec.CommandContext(t.Context(), program, "run", "--help").Output()
@@ -174,6 +174,13 @@ func TestParameters(t *testing.T) {
 // names one.
 func TestLinks(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	headings := make(map[string][]string)
+	anchorsOf := func(page string) []string {
+		if headings[page] == nil {
+			headings[page] = anchors(read(t, page))
+		}
+		return headings[page]
+	}
 	for _, page := range pages(t) {
 		for _, m := range link.FindAllStringSubmatch(withoutCode(read(t, page)), -1) {
 			if strings.Contains(m[1], "://") {
@@ -186,7 +193,7 @@ func TestLinks(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: link to %s: %v", page, m[1], err)
-			} else if anchor != "" && !slices.Contains(anchors(read(t, target)), anchor) {
+			} else if anchor != "" && !slices.Contains(anchorsOf(target), anchor) {
 				t.Errorf("%s: link to %s: no such heading", page, m[1])
 			}
 		}
