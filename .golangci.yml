@@ -88,7 +88,7 @@ linters:
         - (*github.com/interlock-go/lock/conformance.T).lossOf
         - (context.Context).Err
     dupword:
-      ignore: [end, END, all, "place,", "rank,"] # Lua's and SQL's
+      ignore: [end, END, all, "place,", "rank,", Purpose, Fencing, Ends] # Lua's and SQL's, and fields named like their types
     errorlint:
       errorf: false # %v where a message tells of an error that callers must not match
     gomoddirectives:

@@ -129,7 +129,7 @@ var (
 // The reply is one integer with two results: whether the caller held the lock, and left, the
 // time in ms during which the unanswered request may still arrive. Without void, left is 0.
 //
-//	reply >= 0    the caller held the lock, and left is the reply
+//	reply >= 0    the caller held the lock, and left equals it
 //	reply < 0     the caller did not hold it, and left is -1 - reply
 var releaseScript = redisconn.NewScript(`
 local id, channels, listeners, keep, ttl = unpack(ARGV)

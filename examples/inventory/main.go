@@ -105,7 +105,7 @@ func openLocks(ctx context.Context, path string, opts ...lock.SetupOption) (*con
 func readConfig(r io.Reader) (config.Config, error) {
 	var c config.Config
 	decoder := yaml.NewDecoder(r)
-	decoder.KnownFields(true) // an unknown key is an error
+	decoder.KnownFields(true)
 	if err := decoder.Decode(&c); err != nil && !errors.Is(err, io.EOF) { // Open refuses an empty file
 		return c, err
 	}

@@ -52,7 +52,7 @@ func (*Redis) Client(t testing.TB, server *testserver.Redis) *goredis.Client {
 func RedisRules(t testing.TB, prefix string, optional ...string) []string {
 	page := PagePath("redis")
 	for _, right := range optional {
-		Printed(t, page, regexp.QuoteMeta(right)+`\b`)
+		Printed(t, page, regexp.QuoteMeta(strings.ReplaceAll(right, "|", `\|`))+`\b`) // as in a table
 	}
 	rules := Printed(t, page, `(?m)^~app:\* .*(\n\+.*)*`)[0][0]
 	return append(strings.Fields("on >"+Password+" "+strings.ReplaceAll(rules, "app:", prefix)), optional...)
