@@ -97,7 +97,7 @@ func joinJobObject() error {
 		},
 	}
 	if _, err := windows.SetInformationJobObject(object, windows.JobObjectExtendedLimitInformation,
-		uintptr(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info))); err != nil {
+		uintptr(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info))); err != nil { //nolint:gosec // the call takes the struct's address
 		return err
 	}
 	return windows.AssignProcessToJobObject(object, windows.CurrentProcess())
