@@ -1,6 +1,5 @@
 # shellcheck shell=bash
-# The published modules, for scripts/pin and scripts/release, which read this file in the
-# top folder of a clone.
+# The published modules, for the scripts that read this file in the top folder of a clone.
 
 module=github.com/interlock-go/lock
 # The libraries require only the root module, and replace it with its folder. The command
