@@ -43,24 +43,22 @@ func (r *releaser) hasResumeLock() bool {
 func (r *releaser) revokeAndFree(a *attempt) {
 	h, sent := r.h, driver.Now()
 	err := h.l.asideUntil(h.l.life, h.l.life, func(ctx context.Context) error { return h.revoke(ctx, a == &r.first) })
-	switch {
-	case errors.Is(err, driver.ErrRevoked): // by Break
+	if errors.Is(err, driver.ErrRevoked) { // by Break
 		h.takenBefore(lostError(h.name, CauseTaken, err))
-	case errors.Is(err, driver.ErrTaken):
-		if r.hasResumeLock() { // else the renewal of another process may be under way
-			r.handleResult(&driver.Claim{Sent: sent, Answer: driver.Answer{State: driver.Gone, Err: err}})
-			return
-		}
-	case err != nil:
+		err = nil
+	}
+	gone := errors.Is(err, driver.ErrTaken)
+	switch {
+	case err != nil && !gone:
 		r.handleResult(&driver.Claim{Sent: sent, Answer: driver.Answer{Err: err}})
-		return
-	}
-	if !r.hasResumeLock() {
+	case !r.hasResumeLock(): // even if the claim seems gone: another process may be renewing it
 		r.keepForTicket(a)
-		return
+	case gone:
+		r.handleResult(&driver.Claim{Sent: sent, Answer: driver.Answer{State: driver.Gone, Err: err}})
+	default:
+		r.revoked.Store(true)
+		r.send(canceledCtx, a)
 	}
-	r.revoked.Store(true)
-	r.send(canceledCtx, a)
 }
 
 // revoke revokes the claim of h. It returns driver.ErrTaken if that is gone, and in the first
