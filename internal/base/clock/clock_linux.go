@@ -18,7 +18,7 @@ func readBootClock() time.Duration {
 	mono, ahead := read()
 	d := known.Load()
 	if d == nil || !d.hold(mono, ahead) {
-		d = measure()
+		d = measure(unix.ClockGettime)
 		known.Store(d)
 	}
 	return mono + d.boot
@@ -56,13 +56,13 @@ func (d *distances) hold(mono, ahead time.Duration) bool {
 
 // measure reads all clocks. It returns the quickest of a few tries: on a busy machine much
 // time can pass between the readings.
-func measure() *distances {
+func measure(gettime func(id int32, ts *unix.Timespec) error) *distances {
 	var best *distances
 	least := time.Duration(math.MaxInt64)
 	for range 5 {
 		mono, ahead := read()
 		var ts unix.Timespec
-		if unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) != nil {
+		if gettime(unix.CLOCK_BOOTTIME, &ts) != nil {
 			return &distances{wall: ahead, at: mono}
 		}
 		took := time.Since(processStart) - mono

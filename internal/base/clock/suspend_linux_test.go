@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestBoot_AfterASuspend_IsMeasuredAgain(t *testing.T) {
@@ -19,4 +21,16 @@ func TestBoot_AfterASuspend_IsMeasuredAgain(t *testing.T) {
 			t.Errorf("Boot is %v, as measured before the wall clock jumped", got)
 		}
 	})
+}
+
+// The system's clocks agree on a machine that was never suspended, so this one is a fake.
+func TestMeasure_CountsTheTimeOfASuspend(t *testing.T) {
+	clocks := map[int32]time.Duration{unix.CLOCK_MONOTONIC: time.Minute, unix.CLOCK_BOOTTIME: time.Hour}
+	d := measure(func(id int32, ts *unix.Timespec) error {
+		*ts = unix.NsecToTimespec(int64(clocks[id]))
+		return nil
+	})
+	if got := d.at + d.boot; got != time.Hour {
+		t.Errorf("the boot clock is at %v, want 1h", got)
+	}
 }
