@@ -4,6 +4,7 @@ package operations
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,12 +18,14 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/interlock-go/lock/internal/harness/child"
 	"github.com/interlock-go/lock/test/catalog"
 )
 
 var (
-	cellsAtOnce = flag.Int("cells", 24*runtime.GOMAXPROCS(0), "how many cells run at a time")
+	cellsAtOnce = flag.Int("cells", 24*runtime.GOMAXPROCS(0), "how many cells of weight 1 run at a time")
 	onlySample  = flag.Bool("sample", false, "run one cell of each operation")
 )
 
@@ -90,21 +93,45 @@ func runOwnCell(t *testing.T, cells []spec) bool {
 	return os.Getenv(cellEnv) != ""
 }
 
+// weight is the processor time that a running cell of a set-up takes, as a multiple of most cells'.
+// The last line of a cell's log has the measurement.
+func weight(s catalog.Setup) int {
+	switch {
+	case named("mongodb-replica-set")(s):
+		return 10
+	case onPage("kubernetes", "s3", "mongodb")(s), named("mysql-table")(s):
+		return 4
+	case named("*-table*")(s):
+		return 2
+	}
+	return 1
+}
+
 // runCells runs each cell that -run selects as a subtest, the longest first. Starting servers takes
 // processor time, so only a few cells do that at once.
 func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result)) {
 	cells = slices.Clone(cells)
 	slices.SortStableFunc(cells, func(a, b spec) int { return cmp.Compare(b.action.Takes, a.action.Takes) })
-	running, starting := make(chan struct{}, *cellsAtOnce), make(chan struct{}, runtime.GOMAXPROCS(0)+1)
+	running, starting := semaphore.NewWeighted(int64(*cellsAtOnce)), make(chan struct{}, runtime.GOMAXPROCS(0)+1)
 	var all sync.WaitGroup
 	for _, s := range cells {
-		running <- struct{}{}
-		starting <- struct{}{}
+		turn, next := context.WithCancel(t.Context())
 		all.Go(func() {
-			started := sync.OnceFunc(func() { <-starting })
-			defer func() { started(); <-running }()
-			t.Run(s.name(), func(sub *testing.T) { report(sub, s, runProcess(t.Name(), s, started)) })
+			defer next()
+			t.Run(s.name(), func(sub *testing.T) {
+				n := int64(min(weight(s.setup), *cellsAtOnce))
+				if err := running.Acquire(sub.Context(), n); err != nil { // cellTimeout bounds the wait
+					sub.Fatal(err)
+				}
+				defer running.Release(n)
+				starting <- struct{}{}
+				started := sync.OnceFunc(func() { <-starting })
+				defer started()
+				next()
+				report(sub, s, runProcess(t.Name(), s, started))
+			})
 		})
+		<-turn.Done()
 	}
 	all.Wait()
 }

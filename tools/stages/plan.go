@@ -37,13 +37,22 @@ const (
 
 	// subcommands is about half of acceptance.
 	subcommands = "^TestSubcommands$"
-	// leaseSetups is about half of the operations matrix.
-	leaseSetups = "Matrix/(table|^kubernetes|^s3|^mongodb)"
+	// These set-ups of the operations matrix have stages of their own.
+	tableSetups = "table"
+	extraSetups = "^kubernetes|^s3|^mongodb"
 )
 
 var longLoops = []string{"INTERLOCK_LONG=1"}
 
 func command(words ...string) []string { return words }
+
+// cells is the pattern for the cells of some set-ups.
+func cells(setups string) string { return "Matrix/(" + setups + ")" }
+
+// suite runs tests of the folder test/NAME through scripts/NAME.
+func suite(name, run, skip string) step {
+	return step{script: command("scripts/"+name, "-run="+run, "-skip="+skip), in: "test/" + name, run: run, skip: skip, extra: true}
+}
 
 var plan = []stage{
 	{"quick", testTier, []step{
@@ -94,16 +103,11 @@ var plan = []stage{
 		{in: "test/sim", skip: long + "|FindsPlantedFlaws", env: []string{"INTERLOCK_SIM=10s"}},
 	}},
 	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
-	{"acceptance", fullTier(), []step{
-		{script: command("scripts/acceptance", "-skip="+subcommands), in: "test/acceptance", skip: subcommands, extra: true},
-	}},
-	{"subcommands", fullTier(), []step{
-		{script: command("scripts/acceptance", "-run="+subcommands), in: "test/acceptance", run: subcommands, extra: true},
-	}},
-	{"operations", fullTier(), []step{
-		{script: command("scripts/operations", "-skip="+leaseSetups), in: "test/operations"},
-	}},
-	{"operations-leases", fullTier(), []step{{script: command("scripts/operations", "-run="+leaseSetups)}}},
+	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands)}},
+	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
+	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups))}},
+	{"operations-tables", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups))}}},
+	{"operations-extra", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(extraSetups))}}},
 	{"soak", fullTier(), []step{{
 		script: command("scripts/soak", "file+redis+redlock+redlock-fenced", "etcd+zookeeper+postgres+mysql", "pgbouncer+etcd-cluster+zookeeper-cluster",
 			"postgres-table+mariadb-table+sqlite-table", "kubernetes+mysql-table", "s3+mongodb", "s3-minio+mongodb-standalone"),
