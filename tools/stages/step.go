@@ -109,6 +109,9 @@ func (r *stepRunner) run(s *step, logFile string) error {
 // buildArgs returns the flags of the build, and only the packages that have one of the tests.
 func (s *step) buildArgs(tests []test) []string {
 	args := []string{"-race=" + strconv.FormatBool(s.mode == race), "-tags=" + s.tag}
+	if s.mode == short { // inlining and debug information take most of the time to compile
+		args = append(args, "-gcflags=work=-l -dwarf=false")
+	}
 	for _, t := range tests {
 		if dir := "./" + t.dir(); !slices.Contains(args, dir) {
 			args = append(args, dir)
