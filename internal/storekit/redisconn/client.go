@@ -25,14 +25,15 @@ func unwrap(v reflect.Value, depth int) goredis.UniversalClient {
 		return nil
 	}
 	if v.CanAddr() {
-		switch p := v.Addr().UnsafePointer(); v.Type() {
-		case reflect.TypeFor[goredis.Client]():
+		// TypeFor of these structs would have the compiler generate thousands of methods.
+		switch p := v.Addr().UnsafePointer(); v.Addr().Type() {
+		case reflect.TypeFor[*goredis.Client]():
 			return (*goredis.Client)(p)
-		case reflect.TypeFor[goredis.ClusterClient]():
+		case reflect.TypeFor[*goredis.ClusterClient]():
 			return (*goredis.ClusterClient)(p)
-		case reflect.TypeFor[goredis.Ring]():
+		case reflect.TypeFor[*goredis.Ring]():
 			return (*goredis.Ring)(p)
-		case reflect.TypeFor[goredis.AutoPipeliner]():
+		case reflect.TypeFor[*goredis.AutoPipeliner]():
 			return unwrap(v.FieldByName("pipeliner"), depth-1)
 		}
 	}
