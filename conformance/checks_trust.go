@@ -49,7 +49,7 @@ var trustChecks = []Check{
 		run: grace,
 	},
 	{
-		Name: "handles-are-concurrent",
+		Name: "handles-are-concurrent", phase: alone, // its goroutines would delay the replies to other checks
 		Rule: "All methods of a handle may be called concurrently, and none blocks after Release.",
 		run:  handlesAreConcurrent,
 	},

@@ -10,7 +10,6 @@ import (
 type stallMeter struct {
 	mu     sync.Mutex
 	stalls []stall
-	behind time.Duration // what the recent gaps add to the next one
 	quit   chan struct{}
 }
 
@@ -23,12 +22,11 @@ type stall struct {
 // can bear about twice as much even with the shortest TTL.
 const stallLeast = 100 * time.Millisecond
 
-const stallTick = 10 * time.Millisecond
-
 func (m *stallMeter) start() {
 	m.quit = make(chan struct{})
 	go func() {
-		ticker := time.NewTicker(stallTick)
+		const tick = 10 * time.Millisecond
+		ticker := time.NewTicker(tick)
 		defer ticker.Stop()
 		for last := time.Now(); ; {
 			select {
@@ -37,22 +35,14 @@ func (m *stallMeter) start() {
 				return
 			}
 			now := time.Now()
-			m.observe(now, now.Sub(last))
+			if long := now.Sub(last); long >= stallLeast {
+				m.mu.Lock()
+				m.stalls = append(m.stalls, stall{now, long})
+				m.mu.Unlock()
+			}
 			last = now
 		}
 	}()
-}
-
-// observe takes the gap between two ticks. A process that is short of processor time has many short
-// gaps in place of a long one, so they add up for as long as it misses more than half of its ticks.
-func (m *stallMeter) observe(now time.Time, gap time.Duration) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	long := m.behind + gap
-	m.behind = max(0, long-2*stallTick)
-	if long >= stallLeast {
-		m.stalls, m.behind = append(m.stalls, stall{now, long}), 0
-	}
 }
 
 func (m *stallMeter) stop() { close(m.quit) }
