@@ -42,7 +42,8 @@ func startMinIO(ctx context.Context, program string) (_ *S3, err error) {
 	s := new(S3)
 	s.admin = minIO{s}
 	s.Members = Members{{addr: loopback(port), dir: dir, host: p, probe: func(ctx context.Context, _ string) error {
-		_, err := s.Do(ctx, http.MethodGet, minIOAdmin+"list-canned-policies", "") // the users are loaded last
+		// This call waits for the first load of the users, which drops those that are added meanwhile.
+		_, err := s.Do(ctx, http.MethodGet, minIOAdmin+"groups", "")
 		return err
 	}}}
 	defer func() {
