@@ -182,9 +182,9 @@ func (c *Cell) checkRecovery() {
 }
 
 // freeTimeout is how long a released lock may stay taken. It is too short for a lock to expire,
-// unless one was lost, or its Locker can no longer log in.
+// unless one was lost, or its Locker can no longer log in. That may first show in Close.
 func (c *Cell) freeTimeout() time.Duration {
-	if len(c.observations(LocksLost))+len(c.observations(Refused)) > 0 {
+	if _, refused := c.exception(Refused); refused || len(c.observations(LocksLost)) > 0 {
 		return lock.DefaultTTL + recoveryTimeout
 	}
 	return lock.DefaultTTL / 2

@@ -86,7 +86,12 @@ func mongoCrash(c *Cell) {
 	m := mongoPrimary(c)
 	c.Must(m.Kill())
 	if others := mongoOf(c).Others(m); len(others) > 0 {
+		killed := time.Now()
 		mongoPrimary(c, others...)
+		if took := time.Since(killed); took > lock.DefaultTTL/2 {
+			c.Note("the election took %v, which no held lock need survive", took)
+			c.exceptions = append(c.exceptions, Exception{Outcome: LocksLost, Maybe: true})
+		}
 		checkService(c)
 	}
 	c.Must(m.Restart())
