@@ -150,8 +150,11 @@ func manyHeldLocks(ctx context.Context, t *T) error {
 		return fmt.Errorf("%d of %d held locks were lost, one of them: %w", lost, n, markTimeout(first))
 	}
 	t.logf("%d held locks, at most %d goroutines more", n, most)
-	if most > n/2 {
-		return fmt.Errorf("%d held locks have %d goroutines", n, most)
+	if least := more[0]; least > n/2 {
+		return fmt.Errorf("%d held locks have %d goroutines", n, least)
+	}
+	if most > n/2 { // they end, so they belong to renewals that are slow
+		return timingf("%d held locks have %d goroutines for a quarter of the time", n, most)
 	}
 	return t.all(len(held), func(part int) error {
 		for _, h := range held[part] {
