@@ -127,8 +127,10 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 // Revoke implements [driver.Inspector]. It frees only a lock that its holder has released.
 func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 	var others atomic.Int32
+	var released atomic.Bool
 	err := s.askMajority(ctx, func(ctx context.Context, n *node) error {
-		if found, err := n.revokeReader(ctx, e); found || err != nil {
+		if found, marked, err := n.revokeReader(ctx, e); found || err != nil {
+			released.CompareAndSwap(false, marked)
 			return err
 		}
 		err := s.keyspace.Revoke(ctx, n.client, e)
@@ -138,6 +140,9 @@ func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 		}
 		return err
 	})
+	if err == nil && released.Load() { // one server's mark proves it, and the others may never get theirs
+		return s.askMajority(ctx, func(ctx context.Context, n *node) error { return n.freeReader(ctx, e) })
+	}
 	if err != nil && int(others.Load()) > len(s.nodes)-s.quorum {
 		return driver.ErrTaken
 	}

@@ -47,27 +47,20 @@ func (h *claimState) refillOp() any {
 	return opTake
 }
 
-// revokeReader breaks the lock of a reader. found is false if e is no reader on this server.
-func (n *node) revokeReader(ctx context.Context, e driver.Entry) (found bool, err error) {
+// revokeReader breaks the lock of a reader, unless it is released. found is false if e is no
+// reader on this server.
+func (n *node) revokeReader(ctx context.Context, e driver.Entry) (found, released bool, err error) {
 	keys := n.s.keysOf(e.Name)
 	replies, _, err := n.exec(ctx, noGrants, []operation{{opRevokeShared, &keys, &e.ID, new(int64)}})
-	switch {
-	case err != nil:
-		return false, redisconn.Explain(err)
-	case replies[0] != "released":
-		return replies[0] == int64(1), nil
+	if err != nil {
+		return false, false, redisconn.Explain(err)
 	}
-	// Only MinHold keeps it. The reader goes last, so that a failed Break can be repeated.
-	if err := n.revokeSlot(ctx, e); err != nil {
-		return true, err
-	}
-	anyNumber := int64(1 << 53)
-	_, _, err = n.exec(ctx, noGrants, []operation{{opFree, &keys, &e.ID, &anyNumber}})
-	return true, redisconn.Explain(err)
+	released = replies[0] == "released"
+	return released || replies[0] == int64(1), released, nil
 }
 
-// revokeSlot breaks the numbered lock that belongs to a reader, if that reader stands for a slot.
-func (n *node) revokeSlot(ctx context.Context, reader driver.Entry) error {
+// freeReader frees a reader that only MinHold keeps, and its numbered lock if it stands for a slot.
+func (n *node) freeReader(ctx context.Context, reader driver.Entry) error {
 	pipeline, entries := n.client.Pipeline(), make([]*goredis.StringCmd, slot.MaxNumbered)
 	for i := range entries {
 		entries[i] = pipeline.Get(ctx, n.s.keysOf(slot.Name(reader.Name, i)).lock)
@@ -75,13 +68,13 @@ func (n *node) revokeSlot(ctx context.Context, reader driver.Entry) error {
 	if _, err := pipeline.Exec(ctx); err != nil && !errors.Is(err, goredis.Nil) {
 		return redisconn.Explain(err)
 	}
+	anyNumber := int64(1 << 53)
+	operations := []operation{{opFree, new(n.s.keysOf(reader.Name)), &reader.ID, &anyNumber}}
 	for i, entry := range entries {
 		if id, _, _ := strings.Cut(entry.Val(), " "); slot.SameHolder(id, reader.ID) {
-			err := n.s.keyspace.Revoke(ctx, n.client, driver.Entry{Name: slot.Name(reader.Name, i), ID: id})
-			if !errors.Is(err, driver.ErrTaken) {
-				return err
-			}
+			operations = append(operations, operation{opFree, new(n.s.keysOf(slot.Name(reader.Name, i))), &id, &anyNumber})
 		}
 	}
-	return nil
+	_, _, err := n.exec(ctx, noGrants, operations)
+	return redisconn.Explain(err)
 }
