@@ -331,7 +331,7 @@ func handlesAreConcurrent(ctx context.Context, t *T) error {
 	return t.all(t.count(10, 100), func(i int) error {
 		h := c.take(t.name(), lock.TTL(ttl))
 		token, _ := h.Token()
-		over := make(chan struct{})
+		over, due := make(chan struct{}), time.Now().Add(time.Duration(i)*7*time.Millisecond)
 		users := t.start(func() error {
 			return t.all(8, func(j int) error {
 				for k := j; ; k++ {
@@ -359,12 +359,13 @@ func handlesAreConcurrent(ctx context.Context, t *T) error {
 						cancel()
 						h.Deadline()
 						h.TTL()
-						t.pause(time.Millisecond / 2) // the others want to run, too
+						// On a slow machine these loops would leave Release no processor time.
+						t.pause(max(time.Millisecond/2, time.Since(due)/4))
 					}
 				}
 			})
 		})
-		t.pause(time.Duration(i) * 7 * time.Millisecond)
+		t.pause(time.Until(due))
 		c.free(h)
 		close(over)
 		return t.await("eight users of a released handle to end", 5*time.Second, users)
