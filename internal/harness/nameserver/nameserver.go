@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,9 +21,11 @@ type Server struct {
 }
 
 type record struct {
-	ips    []netip.Addr
-	delay  time.Duration
-	failed bool
+	ips     []netip.Addr
+	delay   time.Duration
+	failed  bool
+	removed bool
+	rotates bool
 }
 
 // Start returns a Server on a free UDP port.
@@ -73,6 +76,12 @@ func (s *Server) Set(name string, ips ...string) {
 // Fail answers queries for name with SERVFAIL, until Set.
 func (s *Server) Fail(name string) { s.change(name, func(r *record) { r.failed = true }) }
 
+// Remove answers that name does not exist, until Set.
+func (s *Server) Remove(name string) { s.change(name, func(r *record) { *r = record{removed: true} }) }
+
+// Rotate puts only one address of name into each answer, each in turn, until Set.
+func (s *Server) Rotate(name string) { s.change(name, func(r *record) { r.rotates = true }) }
+
 // Delay holds the answers for name back, until Set. An hour stands for a silent nameserver.
 func (s *Server) Delay(name string, d time.Duration) { s.change(name, func(r *record) { r.delay = d }) }
 
@@ -111,6 +120,12 @@ func (s *Server) answer(query []byte) ([]byte, time.Duration) {
 	}
 	s.mu.Lock()
 	r, known := s.records[name.String()]
+	wantsIPv4 := binary.BigEndian.Uint16(query[at+1:]) == typeA
+	if r.rotates && wantsIPv4 && len(r.ips) > 1 {
+		r.ips = slices.Concat(r.ips[1:], r.ips[:1])
+		s.records[name.String()] = r
+		r.ips = r.ips[:1]
+	}
 	s.mu.Unlock()
 	reply := query[:at+5]
 	reply[2], reply[3] = 0x85, 0x80 // an authoritative response, with recursion
@@ -118,9 +133,9 @@ func (s *Server) answer(query []byte) ([]byte, time.Duration) {
 	switch {
 	case r.failed:
 		reply[3] |= serverFailure
-	case !known:
+	case !known, r.removed:
 		reply[3] |= nameError
-	case binary.BigEndian.Uint16(reply[at+1:]) == typeA:
+	case wantsIPv4:
 		reply[7] = byte(len(r.ips))
 		for _, ip := range r.ips {
 			reply = append(append(reply, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4), ip.AsSlice()...)

@@ -16,9 +16,10 @@ const silenceLimit = 500 * time.Millisecond
 type conn struct {
 	net.Conn
 	dialer *Dialer
-	name   string // host:port, as configured
-	host   *host  // nil for an IP address, and for a name that the user's Dial resolves
-	addr   string // as in host.addrs
+	name   string   // host:port, as configured
+	host   *host    // nil for an IP address, and for a name that the user's Dial resolves
+	addr   string   // as in host.addrs
+	state  *address // of addr; nil without a host
 	opened time.Time
 
 	answered atomic.Bool  // the server has sent something
@@ -47,8 +48,14 @@ func (c *conn) Close() error {
 	silent := !c.answered.Load() || waiting > 0 && time.Since(c.opened)-waiting >= silenceLimit
 	d := c.dialer
 	d.mu.Lock()
-	if _, open := d.conns[c]; open && silent {
-		c.host.avoid(c.addr)
+	if _, open := d.conns[c]; open && c.host != nil {
+		c.state.conns--
+		if c.state.remembered {
+			c.state.closed = time.Now()
+		}
+		if silent {
+			c.host.avoid(c.addr)
+		}
 	}
 	delete(d.conns, c)
 	d.mu.Unlock()
@@ -59,7 +66,7 @@ func (c *conn) Close() error {
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // moved reports whether the name has left the address. Dialer.mu is held.
-func (c *conn) moved() bool { return c.host != nil && !slices.Contains(c.host.addrs, c.addr) }
+func (c *conn) moved() bool { return c.host != nil && c.state.left }
 
 // socket is a conn whose descriptor clients can check for a close by the server.
 type socket struct {
@@ -96,14 +103,22 @@ func unwrap(c net.Conn) *conn {
 func Made(c net.Conn) bool { return unwrap(c) != nil }
 
 // Moved reports whether the name that c was dialed by has left the address of c.
-func Moved(c net.Conn) bool {
+func Moved(c net.Conn) bool { return check(c, (*conn).moved) }
+
+// Absent reports whether the last answer lacks the address of c. If the name has left it, Moved
+// says so about LeaveAfter later.
+func Absent(c net.Conn) bool {
+	return check(c, func(c *conn) bool { return c.host != nil && !slices.Contains(c.host.addrs, c.addr) })
+}
+
+func check(c net.Conn, condition func(*conn) bool) bool {
 	own := unwrap(c)
 	if own == nil {
 		return false
 	}
 	own.dialer.mu.Lock()
 	defer own.dialer.mu.Unlock()
-	return own.moved()
+	return condition(own)
 }
 
 // Avoid puts the address of c last. Call it if that server answers but cannot serve.

@@ -3,11 +3,12 @@
 //
 //  1. If a DNS lookup fails or is slow, the last good addresses are used. That has no time
 //     limit: an open connection stays with its server for as long, so a limit would lose
-//     locks and prevent nothing.
+//     locks and prevent nothing. Another server may have such a remembered address by now: see
+//     Unconfirmed. A name that does not exist is not dialed while another name resolves.
 //  2. An address that refused, did not answer or was reported with Replace is tried last.
 //  3. A working connection is closed only once a new one works: see Config.Probe.
 //  4. A name is looked up every LookupInterval, and connections to addresses that it has
-//     left are replaced.
+//     left are replaced: see LeaveAfter.
 //  5. A user's function that hangs blocks nobody past the end of their ctx.
 package dialer
 
@@ -152,6 +153,10 @@ func (d *Dialer) dialOne(ctx context.Context, network, addr string, c *conn) (ne
 	}
 	c.Conn, c.opened = raw, time.Now()
 	d.conns[c] = struct{}{}
+	if c.host != nil {
+		c.state = c.host.address(c.addr)
+		c.state.conns++
+	}
 	return c.withSocket(), nil
 }
 
@@ -197,15 +202,19 @@ func dialFirst(ctx context.Context, addrs []string, dial func(context.Context, s
 }
 
 // hostOf returns the host that has one of the two spellings of an address, and that spelling.
-func (d *Dialer) hostOf(ip, ipPort string) (*host, string) {
+// The address may be from an answer before the last.
+func (d *Dialer) hostOf(ip, ipPort string) (found *host, spelling string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, h := range d.hosts {
 		for _, addr := range [...]string{ip, ipPort} {
-			if slices.Contains(h.addrs, addr) {
+			if slices.Contains(h.addrs, addr) && h.err == nil {
 				return h, addr
+			}
+			if a := h.known[addr]; a != nil && (found == nil || a.seen.After(found.known[spelling].seen)) {
+				found, spelling = h, addr
 			}
 		}
 	}
-	return nil, ""
+	return found, spelling
 }

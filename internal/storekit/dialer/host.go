@@ -2,6 +2,7 @@ package dialer
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"time"
@@ -20,6 +21,18 @@ type host struct {
 	err    error         // of the last lookup
 	lookup chan struct{} // closed when the running lookup ends; nil if none runs
 	used   time.Time
+
+	known   map[string]*address // addrs, and earlier ones that are recent or in use
+	removed bool                // the name does not exist, although another resolves
+	changed chan struct{}       // tells follow that a dial has found an address absent
+}
+
+// usable returns the addresses that may be dialed.
+func (h *host) usable() []string {
+	if h.removed {
+		return nil
+	}
+	return h.addrs
 }
 
 // avoid moves addr to the end of the order. h may be nil.
@@ -49,7 +62,7 @@ func (d *Dialer) host(name string) *host {
 	defer d.mu.Unlock()
 	h := d.hosts[name]
 	if h == nil {
-		h = &host{name: name}
+		h = &host{name: name, known: make(map[string]*address), changed: make(chan struct{}, 1)}
 		d.hosts[name] = h
 		go d.follow(h)
 	}
@@ -74,8 +87,14 @@ func (d *Dialer) resolve(ctx context.Context, h *host) ([]string, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(h.addrs) == 0 {
+	if len(h.usable()) == 0 {
 		return nil, h.err
+	}
+	if h.lookup == done {
+		h.remember()
+	}
+	if len(h.absent()) > 0 && len(h.changed) == 0 {
+		h.changed <- struct{}{}
 	}
 	return slices.Clone(h.addrs), nil
 }
@@ -91,14 +110,23 @@ func (d *Dialer) startLookup(h *host) <-chan struct{} {
 	go func() {
 		ctx, cancel := context.WithTimeout(d.life, CallbackTimeout)
 		defer cancel()
+		began := time.Now()
 		addrs, err := await.Call(ctx, func() ([]string, error) { return d.config.Lookup(ctx, h.name) }, nil)
 		if err == nil && len(addrs) == 0 {
 			err = &net.DNSError{Name: h.name, Err: "no addresses", IsNotFound: true}
 		}
+		if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
+			d.checkRemoved(h, err)
+		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if h.err = err; err == nil {
+		if err == nil {
+			h.confirm(addrs, time.Since(began) >= fallbackDelay)
 			h.update(addrs)
+			h.err, h.removed = nil, false
+		} else {
+			h.err = err
+			h.remember()
 		}
 		close(h.lookup)
 		h.lookup = nil
@@ -106,18 +134,61 @@ func (d *Dialer) startLookup(h *host) <-chan struct{} {
 	return h.lookup
 }
 
+// checkRemoved decides whether a name that does not exist was removed. A nameserver that has lost
+// its zone says the same of every name, so the others are looked up again.
+func (d *Dialer) checkRemoved(h *host, notFound error) {
+	var lookups []<-chan struct{}
+	d.mu.Lock()
+	h.err = notFound
+	if len(h.usable()) > 0 {
+		for _, other := range d.resolving() {
+			lookups = append(lookups, d.startLookup(other))
+		}
+		h.removed = len(lookups) > 0
+	}
+	d.mu.Unlock()
+	ctx, cancel := context.WithTimeout(d.life, fallbackDelay)
+	defer cancel()
+	for _, done := range lookups {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	h.removed = len(d.resolving()) > 0
+}
+
+// resolving returns the hosts whose last lookup succeeded. d.mu is held.
+func (d *Dialer) resolving() (hosts []*host) {
+	for _, h := range d.hosts {
+		if h.err == nil && len(h.addrs) > 0 {
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
+}
+
+// refresh waits for a lookup of h, which ends with d.life.
+func (d *Dialer) refresh(h *host) {
+	d.mu.Lock()
+	done := d.startLookup(h)
+	d.mu.Unlock()
+	<-done
+}
+
 // follow keeps the addresses of h recent, and replaces the connections that it has left.
 func (d *Dialer) follow(h *host) {
 	for ticks := time.Tick(LookupInterval); ; {
 		select {
 		case <-ticks:
+			d.refresh(h)
+		case <-h.changed:
 		case <-d.life.Done():
 			return
 		}
-		d.mu.Lock()
-		done := d.startLookup(h)
-		d.mu.Unlock()
-		<-done // it ends with d.life
+		d.recheck(h)
 		if !d.checkHost(h) {
 			return
 		}

@@ -42,6 +42,7 @@ func (d *Dialer) Await(ctx context.Context, names []string, grace time.Duration)
 }
 
 // Addrs returns the last good addresses of name, with its port. It does not wait for a lookup.
+// An answer may have only a part of the addresses, so ask Moved whether one has left.
 func (d *Dialer) Addrs(name string) (addrs []string) {
 	hostname, port, err := net.SplitHostPort(name)
 	if err != nil {
@@ -53,7 +54,7 @@ func (d *Dialer) Addrs(name string) (addrs []string) {
 	h := d.host(hostname)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, addr := range h.addrs {
+	for _, addr := range h.usable() {
 		addrs = append(addrs, withPort(addr, port))
 	}
 	return addrs

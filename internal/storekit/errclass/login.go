@@ -1,0 +1,52 @@
+package errclass
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+)
+
+// Attempt is a failed attempt to log in. Only Err is required.
+type Attempt struct {
+	Err     error  // with its class
+	Host    string // the name that was dialed
+	Addr    string // its ip:port
+	Standby bool   // the server accepted the login, but is not the primary
+}
+
+// Login returns the error of a login whose attempts have all failed, or nil without any. It is a
+// refusal only if no attempt failed for a temporary reason, since that attempt may be the one that
+// usually works. Two failures are normal in a healthy set-up, and so do not count: another server
+// is a standby, or the refusing host does not listen on its other IP version.
+func Login(attempts ...Attempt) error {
+	var refused, temporary []Attempt
+	for _, a := range attempts {
+		if isRefusal(a.Err) && !a.Standby {
+			refused = append(refused, a)
+		} else {
+			temporary = append(temporary, a)
+		}
+	}
+	refused = slices.DeleteFunc(refused, func(r Attempt) bool { // the same server accepted another attempt
+		return slices.ContainsFunc(temporary, func(a Attempt) bool { return a.Standby && a.Addr != "" && a.Addr == r.Addr })
+	})
+	i := slices.IndexFunc(temporary, func(a Attempt) bool { return !a.Standby && !slices.ContainsFunc(refused, a.isUnusedIPVersion) })
+	switch {
+	case len(attempts) == 0:
+		return nil
+	case len(refused) == 0:
+		return temporary[max(i, 0)].Err
+	case i < 0:
+		return refused[0].Err
+	}
+	return fmt.Errorf("%w; another attempt: %v", temporary[i].Err, classlessError{refused[0].Err})
+}
+
+// isUnusedIPVersion reports whether a did not reach the host that answered over the other IP version.
+func (a Attempt) isUnusedIPVersion(answered Attempt) bool {
+	op, ok := errors.AsType[*net.OpError](a.Err)
+	return ok && op.Op == "dial" && a.Host != "" && a.Host == answered.Host &&
+		strings.HasPrefix(a.Addr, "[") != strings.HasPrefix(answered.Addr, "[")
+}
