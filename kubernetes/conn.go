@@ -21,6 +21,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/httpconn"
 )
 
 const apiPath = "/apis/coordination.k8s.io/v1"
@@ -33,11 +34,10 @@ const connectTimeout = 3 * time.Second
 type conn struct {
 	client     *rest.RESTClient
 	transport  http.RoundTripper
-	served     atomic.Int64 // counts the requests that a server has carried out or rejected
-	fixedToken bool         // the credentials are a token that is never read again
-	mayHang    bool         // transport may ignore a context: it is the user's, or runs a credential plugin
-	replace    func()       // asks for new connections
-	disconnect func()       // closes the connections, if they are its own
+	monitor    *httpconn.Monitor
+	fixedToken bool   // the credentials are a token that is never read again
+	mayHang    bool   // transport may ignore a context: it is the user's, or runs a credential plugin
+	disconnect func() // closes the connections, if they are its own
 	close      func()
 }
 
@@ -57,8 +57,9 @@ func connFromConfig(config *rest.Config, namespace string) (*conn, error) {
 		d.Close()
 		return nil, err
 	}
-	c.replace, c.disconnect = func() { d.Replace("") }, open.CloseAll
+	c.monitor, c.disconnect = httpconn.ForDialer(connectionStatus, d), open.CloseAll
 	c.close = func() {
+		c.monitor.Close()
 		d.Close()
 		open.CloseAll()
 	}
@@ -75,7 +76,7 @@ func newConn(shared *rest.Config, dial dialer.DialFunc) (*conn, error) {
 	c := &conn{
 		fixedToken: config.BearerToken != "" && config.BearerTokenFile == "",
 		mayHang:    config.ExecProvider != nil || config.AuthProvider != nil,
-		replace:    func() {},
+		monitor:    httpconn.New(connectionStatus, func() {}),
 	}
 	if c.transport, err = rest.TransportFor(&config); err != nil {
 		return nil, err
@@ -132,7 +133,7 @@ func connFromClient(client Client) (*conn, error) {
 	if theirs.Client != nil && theirs.Client.Transport != nil {
 		c.transport = theirs.Client.Transport
 	}
-	c.replace = func() { utilnet.CloseIdleConnectionsFor(c.transport) }
+	c.monitor = httpconn.New(connectionStatus, func() { utilnet.CloseIdleConnectionsFor(c.transport) })
 	return c, c.init(base)
 }
 

@@ -41,6 +41,8 @@ func statusCode(err error) int32 {
 	return 0
 }
 
+func connectionStatus(err error) int { return int(statusCode(err)) }
+
 var deniedByRBAC = regexp.MustCompile(`cannot \w+ resource`)
 
 func isMissingRight(err error) bool {
@@ -63,7 +65,7 @@ func (c *conn) isSetupMistake(err error) bool {
 
 // classifyError gives the error of a request after Open its class and its remedy.
 func (l *leases) classifyError(err error, verb string) error {
-	return errclass.Classify(l.explain(err, verb), l.isPermanent)
+	return l.monitor.Doubt(errclass.Classify(l.explain(err, verb), l.isPermanent))
 }
 
 func (l *leases) explain(err error, verb string) error {

@@ -24,7 +24,7 @@ func (l *leases) List(ctx context.Context, prefix string) iter.Seq2[lease.Snapsh
 				return
 			}
 			for i := range page.Items {
-				if s, err := snapshot(&page.Items[i], now); !yield(s, err) || err != nil {
+				if s, err := snapshot(&page.Items[i], now); !yield(s, l.monitor.Doubt(err)) || err != nil {
 					return
 				}
 			}

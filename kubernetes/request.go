@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -15,15 +14,11 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/httpconn"
 )
 
-const (
-	// minSilence is how long a request must go unanswered before its connection is replaced.
-	// It is below the shortest timeout of a renewal.
-	minSilence = 900 * time.Millisecond
-	// maxThrottled is how often a request is repeated after a 429, as in client-go.
-	maxThrottled = 10
-)
+// maxThrottled is how often a request is repeated after a 429, as in client-go.
+const maxThrottled = 10
 
 // request starts a request that client-go does not repeat: it would also repeat a write
 // that may have been applied.
@@ -56,7 +51,7 @@ func (c *conn) send(ctx context.Context, r *rest.Request, into runtime.Object) (
 			return date, err
 		}
 		pause := retryAfter(header)
-		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < pause+minSilence {
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < pause+httpconn.MinSilence {
 			return date, err
 		}
 		if !backoff.Sleep(ctx, pause) {
@@ -72,22 +67,22 @@ func retryAfter(header http.Header) time.Duration {
 
 type headerKey struct{}
 
-// sendOnce also asks for a new connection if the server is silent or cannot serve, and has
-// served no other request meanwhile. HTTP/2 would take 45 s to find that a connection is dead.
-func (c *conn) sendOnce(ctx context.Context, r *rest.Request, into runtime.Object) (header http.Header, err error) {
-	before, sent := c.served.Load(), time.Now()
-	result := r.Do(context.WithValue(withoutLogs(ctx), headerKey{}, &header))
-	if err = result.Error(); err == nil && into != nil {
-		err = result.Into(into)
+func (c *conn) sendOnce(ctx context.Context, r *rest.Request, into runtime.Object) (http.Header, error) {
+	type response struct {
+		result rest.Result
+		header http.Header
 	}
-	switch code := statusCode(err); {
-	case err == nil, code/100 == 4:
-		c.served.Add(1)
-	case c.served.Load() != before:
-	case code/100 == 5, errors.Is(ctx.Err(), context.DeadlineExceeded) && time.Since(sent) > minSilence:
-		c.replace()
+	got, err := await.Call(ctx, func() (response, error) {
+		return httpconn.Do(ctx, c.monitor, func(ctx context.Context) (response, error) {
+			var header http.Header
+			result := r.Do(context.WithValue(withoutLogs(ctx), headerKey{}, &header))
+			return response{result, header}, result.Error()
+		})
+	}, nil)
+	if err == nil && into != nil {
+		err = got.result.Into(into)
 	}
-	return header, err
+	return got.header, err
 }
 
 // RoundTrip passes the reply's header on to sendOnce.

@@ -68,7 +68,7 @@ func (l *leases) Read(ctx context.Context, keys []string) ([]lease.Snapshot, err
 		return nil, l.classifyError(err, "get")
 	}
 	s, err := snapshot(&object, now)
-	return []lease.Snapshot{s}, err
+	return []lease.Snapshot{s}, l.monitor.Doubt(err)
 }
 
 // snapshot takes an empty object for a Lease that does not exist.
