@@ -2,7 +2,6 @@ package s3
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/http/httptrace"
 	"sync/atomic"
@@ -12,23 +11,20 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/httpconn"
 )
 
 const (
 	// connectTimeout is how long a new connection may take to answer before the next address is tried.
 	connectTimeout = 3 * time.Second
-	// minSilence is how long a request must go unanswered before the connections are replaced.
-	// It is below the shortest timeout of a renewal.
-	minSilence = 900 * time.Millisecond
 
-	maxIdle = 8
+	maxIdle = maxRequests // for a round of renewals
 )
 
 // conn is the HTTP client of a Locker from a URL. It follows no redirect.
 type conn struct {
 	dialer    *dialer.Dialer
 	transport atomic.Pointer[http.Transport]
-	served    atomic.Int64 // counts the requests that a server has carried out or rejected
 }
 
 // connect takes t over. Its connections have no idle timeout, since they outlast trouble with new ones.
@@ -37,25 +33,24 @@ func (c *conn) connect(b *bucket, t *http.Transport) {
 	t.DialContext, t.IdleConnTimeout, t.MaxIdleConns, t.MaxIdleConnsPerHost = c.dialer.Dial, 0, 0, maxIdle
 	t.ForceAttemptHTTP2, t.TLSNextProto = false, nil // HTTP/1.1 closes a connection after a timeout
 	c.transport.Store(t)
-	b.conn = c
+	b.conn, b.monitor = c, httpconn.ForDialer(connectionStatus, c.dialer)
 }
 
-// Do asks for new connections if the server is silent or cannot serve, and has served no other
-// request meanwhile.
-func (c *conn) Do(r *http.Request) (*http.Response, error) {
-	before, sent := c.served.Load(), time.Now()
-	response, err := c.transport.Load().RoundTrip(r)
-	switch {
-	case err == nil && response.StatusCode < http.StatusInternalServerError:
-		c.served.Add(1)
-	case c.served.Load() != before:
-	case err == nil, errors.Is(r.Context().Err(), context.DeadlineExceeded) && time.Since(sent) > minSilence:
-		c.dialer.Replace("")
+func (c *conn) Do(r *http.Request) (*http.Response, error) { return c.transport.Load().RoundTrip(r) }
+
+type clientFunc func(*http.Request) (*http.Response, error)
+
+func (f clientFunc) Do(r *http.Request) (*http.Response, error) { return f(r) }
+
+// intercept is an option that passes the signed request to f.
+func intercept(f func(next awss3.HTTPClient, r *http.Request) (*http.Response, error)) func(*awss3.Options) {
+	return func(o *awss3.Options) {
+		next := o.HTTPClient
+		o.HTTPClient = clientFunc(func(r *http.Request) (*http.Response, error) { return f(next, r) })
 	}
-	return response, err
 }
 
-// probe reads over a new connection. If that works, later requests get new connections, and
+// probe reads over a new connection. If that works, later requests use it or newer ones, and
 // those under way get time to finish: Amazon's names have other addresses at every lookup.
 func (c *conn) probe(ctx context.Context, b *bucket) error {
 	fresh := c.transport.Load().Clone()
@@ -63,16 +58,18 @@ func (c *conn) probe(ctx context.Context, b *bucket) error {
 	limited, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	limited = httptrace.WithClientTrace(limited, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { socket.Store(&info) }})
-	_, err := b.getOnce(limited, b.probeKey(), func(o *awss3.Options) { o.HTTPClient = &http.Client{Transport: fresh} })
-	fresh.CloseIdleConnections()
+	_, err := b.getOnce(limited, b.probeKey(), func(o *awss3.Options) { o.HTTPClient = clientFunc(fresh.RoundTrip) })
 	if err != nil {
+		fresh.CloseIdleConnections()
 		if info := socket.Load(); info != nil {
 			dialer.Avoid(info.Conn)
 		}
 		return err
 	}
 	defer c.transport.Swap(fresh).CloseIdleConnections()
-	backoff.Sleep(ctx, connectTimeout)
+	if !backoff.Sleep(ctx, connectTimeout) { // close may have missed it
+		fresh.CloseIdleConnections()
+	}
 	return nil
 }
 

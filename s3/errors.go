@@ -3,6 +3,7 @@ package s3
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -54,7 +55,35 @@ func isMissing(err error) bool { return hasCode(err, "NoSuchKey") }
 // isConflict reports a conditional request that had no effect. Amazon answers 412 to a condition
 // that fails, 404 to If-Match without an object, and 409 if requests overlap.
 func isConflict(err error) bool {
-	return statusOf(err) == http.StatusPreconditionFailed || isMissing(err) || hasCode(err, "ConditionalRequestConflict", "OperationAborted")
+	return isRejected(err) || hasCode(err, "ConditionalRequestConflict", "OperationAborted")
+}
+
+// isRejected reports a conflict that proves that the server has checked the condition.
+func isRejected(err error) bool {
+	return statusOf(err) == http.StatusPreconditionFailed || isMissing(err)
+}
+
+func isStaleToken(err error) bool {
+	return hasCode(err, "ExpiredToken", "TokenRefreshRequired", "InvalidToken")
+}
+
+func isDialError(err error) bool {
+	e, ok := errors.AsType[*net.OpError](err)
+	return ok && e.Op == "dial"
+}
+
+// isBadKMSKey knows the codes of Amazon and MinIO.
+func isBadKMSKey(err error) bool {
+	return hasCode(err, "KMS.NotFoundException", "KMS.DisabledException", "KMS.KMSInvalidStateException", "KMS.InvalidKeyUsageException", "kms:KeyNotFound")
+}
+
+// connectionStatus is statusOf for a [httpconn.Monitor]. SlowDown has the status 503, but concerns
+// an object or a folder, so a new connection would not help.
+func connectionStatus(err error) int {
+	if isThrottled(err) {
+		return http.StatusTooManyRequests
+	}
+	return statusOf(err)
 }
 
 func isThrottled(err error) bool {
@@ -79,7 +108,7 @@ func isPermanent(err error) bool {
 
 // isSetupMistake reports the errors that are permanent at Open. A full bucket is none.
 func isSetupMistake(err error) bool {
-	return isPermanent(err) || lacksCredentials(err) || hasCode(err, "ExpiredToken", "InvalidToken", "InvalidBucketName", "InvalidRequest", "InvalidArgument") ||
+	return isPermanent(err) || lacksCredentials(err) || isBadKMSKey(err) || hasCode(err, "ExpiredToken", "InvalidToken", "InvalidBucketName", "InvalidRequest", "InvalidArgument") ||
 		slices.Contains([]int{http.StatusMovedPermanently, http.StatusUnauthorized, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err))
 }
 
@@ -88,7 +117,7 @@ func lacksCredentials(err error) bool { return strings.Contains(err.Error(), "no
 
 // classifyError gives the error of a request after Open its class and its remedy.
 func (b *bucket) classifyError(err error, action string) error {
-	return errclass.Classify(b.explain(err, action), isPermanent)
+	return b.monitor.Doubt(errclass.Classify(b.explain(err, action), isPermanent))
 }
 
 func (b *bucket) classifyOpenError(err error, action string) error {
@@ -114,7 +143,11 @@ func (b *bucket) explain(err error, action string) error {
 		remedy = "this host's clock differs from the server's: run NTP"
 	case hasCode(err, "AccessDenied"):
 		remedy = fmt.Sprintf("%s is denied: allow s3:GetObject, s3:PutObject and s3:DeleteObject on arn:aws:s3:::%s/%s*, and s3:ListBucket on both that and arn:aws:s3:::%[2]s",
-			action, b.name, b.folder)
+			action, b.name, b.folder) + b.encryptionAdvice(action)
+	case isBadKMSKey(err):
+		remedy = "the KMS key is missing or disabled: check kmskeyid, or the bucket's default key"
+	case action == "PutObject" && b.options.SSEType != "" && (statusOf(err) == http.StatusNotImplemented || hasCode(err, "InvalidArgument", "InvalidRequest")):
+		remedy = "the server may not support this encryption: check ssetype and kmskeyid"
 	case statusOf(err) == http.StatusNotImplemented:
 		remedy = "the server has no conditional writes: upgrade it, or use another store"
 	case statusOf(err) == http.StatusNotFound:

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"strings"
@@ -36,7 +37,7 @@ func (o *Options) check() error {
 	case o.Folder == "." || o.Folder != "" && !fs.ValidPath(o.Folder) || strings.ContainsFunc(o.Folder, unicode.IsControl):
 		return fmt.Errorf(`%w: the folder must be printable UTF-8, without "//" and without "." or ".." between slashes`, lock.ErrInvalid)
 	}
-	return lease.CheckPrefix(o.Prefix)
+	return cmp.Or(lease.CheckPrefix(o.Prefix), o.checkEncryption())
 }
 
 // objectPrefix returns what the objects of all keys with this beginning begin with.

@@ -74,10 +74,10 @@ func (b *bucket) Sweep(ctx context.Context) (more bool, err error) {
 func (b *bucket) page(ctx context.Context, prefix string, cursor *string, wanted func(o *types.Object, now time.Time) bool) (keys []string, next *string, err error) {
 	prefix = b.objectPrefix(prefix)
 	in := &awss3.ListObjectsV2Input{Bucket: &b.name, Prefix: &prefix, ContinuationToken: cursor}
-	if strings.HasSuffix(b.name, "--x-s3") { // a directory bucket lists only whole folders
+	if b.isDirectoryBucket() { // it lists only whole folders
 		in.Prefix = &b.folder
 	}
-	out, err := send(ctx, b, b.requests, func() (*awss3.ListObjectsV2Output, error) { return b.client.ListObjectsV2(ctx, in) })
+	out, err := send(ctx, b, func(ctx context.Context) (*awss3.ListObjectsV2Output, error) { return b.client.ListObjectsV2(ctx, in) })
 	if err != nil {
 		return nil, nil, b.classifyError(err, "ListBucket")
 	}

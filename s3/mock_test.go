@@ -91,6 +91,11 @@ func (m *mock) names() []string {
 	return slices.Sorted(maps.Keys(m.objects))
 }
 
+// records is names without the verdict of Open's race.
+func (m *mock) records() []string {
+	return slices.DeleteFunc(m.names(), func(name string) bool { return strings.Contains(name, "!~atomic-") })
+}
+
 func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if f := m.fault.Load(); f == nil || !(*f)(w, r) {
 		m.serve(w, r)

@@ -2,39 +2,60 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/httpconn"
 )
 
 const (
 	maxRequests = 16 // at a time, and as many renewals
 
-	maxAttempts          = 4
-	maxDeniedAttempts    = 5 // about 0.3 s: a server that starts may know its users before their policies
-	maxThrottledAttempts = 8 // about 2 s: some servers allow one write a second to an object
+	maxAttempts       = 4
+	maxDeniedAttempts = 5 // about 0.3 s: a server that starts may know its users before their policies
+
+	// writeInterval is the time in which some servers, such as Cloudflare R2, allow one write to an object.
+	writeInterval = time.Second
+	// throttledRenewalPause is short, so that a renewal gets the next write before any waiter.
+	throttledRenewalPause = 100 * time.Millisecond
+	// openPause is the first pause before Open repeats a step.
+	openPause = 300 * time.Millisecond
 )
 
-// send makes a request, and repeats it after the errors that Amazon documents as part of normal
-// operation. It returns when ctx ends, even if the user's client or a credential process hangs.
-func send[T any](ctx context.Context, b *bucket, semaphore chan struct{}, request func() (T, error)) (result T, err error) {
+// send makes a request other than a renewal, with retries. It returns when ctx ends, even if the
+// user's client or a credential process hangs.
+func send[T any](ctx context.Context, b *bucket, request func(context.Context) (T, error)) (T, error) {
+	return retry(ctx, b, false, func() (T, error) {
+		return await.Call(ctx, func() (T, error) { return httpconn.Do(ctx, b.monitor, request) }, nil)
+	})
+}
+
+// retry repeats a request after the errors that Amazon documents as part of normal operation.
+func retry[T any](ctx context.Context, b *bucket, renewal bool, request func() (T, error)) (result T, err error) {
+	semaphore, pause := b.requests, backoff.Exponential{Min: 25 * time.Millisecond, Max: time.Second}
+	if renewal {
+		semaphore = b.renewals
+	}
 	select {
 	case semaphore <- struct{}{}:
 		defer func() { <-semaphore }()
 	case <-ctx.Done():
 		return result, ctx.Err()
 	}
-	pause := backoff.Exponential{Min: 25 * time.Millisecond, Max: time.Second}
-	for attempt := 1; ; attempt++ {
-		result, err = await.Call(ctx, request, nil)
-		if hasCode(err, "ExpiredToken", "TokenRefreshRequired", "InvalidToken") {
+	for attempt, began := 1, time.Now(); ; attempt++ {
+		result, err = request()
+		if isStaleToken(err) {
 			b.refreshCredentials()
 		}
-		if attempt >= attemptsAfter(err) {
+		if !mayRepeat(err, attempt, time.Since(began)) {
 			return result, err
+		}
+		if renewal && isThrottled(err) {
+			pause.Max = throttledRenewalPause
 		}
 		if !backoff.Sleep(ctx, pause.Next()) {
 			return result, fmt.Errorf("%w: %w", lock.ErrUnavailable, err) // a denial is not proved yet
@@ -42,17 +63,30 @@ func send[T any](ctx context.Context, b *bucket, semaphore chan struct{}, reques
 	}
 }
 
-// attemptsAfter returns how often to send a request that fails with err.
-func attemptsAfter(err error) int {
+func mayRepeat(err error, attempts int, elapsed time.Duration) bool {
 	switch {
 	case isThrottled(err):
-		return maxThrottledAttempts
+		return elapsed < 2*writeInterval
 	case hasCode(err, "AccessDenied"):
-		return maxDeniedAttempts
-	case isRetryable(err):
-		return maxAttempts
+		return attempts < maxDeniedAttempts
 	}
-	return 1
+	return isRetryable(err) && attempts < maxAttempts
+}
+
+// sendAtOpen is send for the requests of Open, which no engine repeats. It also repeats one that
+// gets no reply or an unknown error, for about 3 s, and a refused one once. Its error has a class.
+func sendAtOpen[T any](ctx context.Context, b *bucket, action string, request func(context.Context) (T, error)) (T, error) {
+	for attempt := 0; ; attempt++ {
+		limited, cancel := context.WithTimeout(ctx, connectTimeout<<attempt)
+		result, err := send(limited, b, request)
+		cancel()
+		err = b.classifyOpenError(err, action)
+		isDown := isDialError(err) && !b.reached.Load() // a wrong address fails at once
+		again := errors.Is(err, lock.ErrUnavailable) && !isDown || attempt == 0 && statusOf(err) != 0
+		if !again || attempt == maxAttempts-1 || !backoff.Sleep(ctx, openPause<<attempt) {
+			return result, err
+		}
+	}
 }
 
 // refreshCredentials makes the SDK ask its provider again, although it thinks the credentials valid.

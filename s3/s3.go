@@ -28,6 +28,8 @@
 //	profile=NAME                of ~/.aws/config
 //	ca=FILE, cert=FILE, key=FILE  for TLS
 //	prefix=interlock            see Options.Prefix
+//	ssetype=AES256              see Options.SSEType
+//	kmskeyid=ARN                see Options.KMSKeyID
 //
 // A URL may also have the parameters of [lock.Open], such as ttl. The TTL is from 2 s to
 // 30 days, in whole seconds.
@@ -59,11 +61,19 @@ type Options struct {
 	// Prefix separates Lockers: they exclude each other only under the same Prefix.
 	// "interlock" if empty; at most 128 bytes.
 	Prefix string
+
+	// SSEType is the server-side encryption that each write asks for, as a bucket's policy may
+	// require: "AES256", "aws:kms" or "aws:kms:dsse". If empty, the bucket's default applies.
+	SSEType string
+
+	// KMSKeyID is the ID, alias or ARN of the KMS key for that. It makes "aws:kms" the default SSEType.
+	KMSKeyID string
 }
 
 // New returns a Locker that shares the connections and credentials of client, but not its
-// retries. Within ctx it tests the bucket with an object that it deletes again. A missing bucket
-// or right is [lock.ErrRefused], with the remedy. A server that ignores conditions is [lock.ErrUnsupported].
+// retries. Within ctx it tests the bucket with objects of its own. A missing bucket or right is
+// [lock.ErrRefused], with the remedy. A server whose conditions are ignored or not atomic is
+// [lock.ErrUnsupported].
 //
 //	locker, err := s3.New(ctx, awss3.NewFromConfig(config), s3.Options{Bucket: "shop", Folder: "locks"})
 func New(ctx context.Context, client *awss3.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {

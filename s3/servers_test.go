@@ -26,7 +26,7 @@ func TestServers_Extra(t *testing.T) {
 			if _, err := s.bucket.Sweep(expect.Context(t)); err != nil || s.bucket.mayDelete != c.mayDelete {
 				t.Errorf("mayDelete is %v, and a sweep gives %v", s.bucket.mayDelete, err)
 			}
-			admin := "s3://" + testserver.S3AdminKey + ":" + testserver.S3AdminSecret + "@shop/locks?endpoint=" + server.Endpoint()
+			admin := adminURL(server)
 			for wrong, says := range map[string]string{
 				strings.Replace(admin, "@shop", "@missing", 1):  "aws s3 mb s3://missing",
 				strings.Replace(url, "/locks", "/other", 1):     "arn:aws:s3:::shop/other/*",

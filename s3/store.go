@@ -2,6 +2,9 @@ package s3
 
 import (
 	"context"
+	"crypto/fips140"
+	"crypto/md5" //nolint:gosec // see contentMD5
+	"encoding/base64"
 	"errors"
 	"io"
 	"strconv"
@@ -12,11 +15,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go/logging"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/rtt"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -26,20 +30,29 @@ const maxRecordSize = 1 << 20
 // store is the lease store on objects, with its checks for "interlock doctor".
 type store struct {
 	*lease.Store
-	bucket *bucket
+	bucket   *bucket
+	identity string // of the server at Open
+	warnings []string
 }
+
+// Warnings implements [driver.Warner].
+func (s *store) Warnings() []string { return s.warnings }
 
 // bucket implements [lease.Backend] and its optional interfaces.
 type bucket struct {
-	client *awss3.Client
-	conn   *conn // nil for the user's client
-	name   string
-	folder string // empty, or with a slash at the end
-	config lease.Config
+	client  *awss3.Client
+	conn    *conn // nil for the user's client
+	monitor *httpconn.Monitor
+	options Options
+	name    string
+	folder  string // empty, or with a slash at the end
+	config  lease.Config
 
 	requests, renewals chan struct{} // semaphores, so that renewals never queue behind other requests
 	mayDelete          bool          // the server enforces the conditions that a sweep needs
-	writes             rtt.Estimator
+	reached            atomic.Bool   // the server has answered Open's first request
+	bareETags          atomic.Bool   // the server, such as Ceph 16.2, matches an ETag only without its quotes
+	hedging            hedging
 	sweepCursor        atomic.Pointer[string]
 }
 
@@ -52,6 +65,7 @@ func newBucket(client awss3.Options, o Options) *bucket {
 	return &bucket{
 		client: awss3.New(client), name: o.Bucket, folder: strings.TrimPrefix(o.Folder+"/", "/"),
 		requests: make(chan struct{}, maxRequests), renewals: make(chan struct{}, maxRequests),
+		options: o, monitor: httpconn.New(connectionStatus, func() {}), hedging: hedging{copies: make(chan struct{}, maxCopies)},
 		config: lease.Config{
 			Traits: driver.Traits{
 				Guarantees: driver.Guarantees{Backend: "s3", Fencing: driver.FencingDurable, MinTTL: 2 * time.Second, Survives: driver.FaultRestart},
@@ -65,15 +79,33 @@ func newBucket(client awss3.Options, o Options) *bucket {
 
 // newStore owns b, and closes it after an error.
 func newStore(ctx context.Context, b *bucket) (driver.Store, error) {
-	err := b.checkServer(ctx)
+	identity, err := b.checkServer(ctx)
+	s := &store{bucket: b, identity: identity}
 	if err == nil && !checkup.IsReadOnly(ctx) {
-		b.mayDelete, err = b.checkConditions(ctx)
-		b.config.Recreates = !b.mayDelete
+		err = s.checkWrites(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	return &store{Store: lease.New(b, b.config), bucket: b}, nil
+	s.Store = lease.New(b, b.config)
+	return s, nil
+}
+
+func (s *store) checkWrites(ctx context.Context) error {
+	found, err := s.bucket.checkConditions(ctx)
+	if err != nil {
+		return err
+	}
+	s.bucket.mayDelete, s.bucket.config.Recreates = found.mayDelete, !found.mayDelete
+	for _, f := range expirationFindings(found.expiration) {
+		s.warnings = append(s.warnings, f.What+": "+f.Why+"; "+f.Mend)
+	}
+	err = s.raceUnlessRemembered(ctx)
+	if errors.Is(err, errSerialClient) {
+		s.warnings = append(s.warnings, err.Error())
+		return nil
+	}
+	return err
 }
 
 func (b *bucket) Read(ctx context.Context, keys []string) ([]lease.Snapshot, error) {
@@ -84,11 +116,12 @@ func (b *bucket) Read(ctx context.Context, keys []string) ([]lease.Snapshot, err
 // object is a record with its metadata.
 type object struct {
 	lease.Snapshot
-	keepUntil time.Time // zero if no Locker wrote it
+	keepUntil  time.Time // zero if no Locker wrote it
+	expiration string    // the header x-amz-expiration
 }
 
 func (b *bucket) get(ctx context.Context, key string) (object, error) {
-	return send(ctx, b, b.requests, func() (object, error) { return b.getOnce(ctx, key) })
+	return send(ctx, b, func(ctx context.Context) (object, error) { return b.getOnce(ctx, key) })
 }
 
 func (b *bucket) getOnce(ctx context.Context, key string, opts ...func(*awss3.Options)) (o object, err error) {
@@ -109,6 +142,7 @@ func (b *bucket) getOnce(ctx context.Context, key string, opts ...func(*awss3.Op
 			return o, missingHeader("ETag")
 		}
 		o.Now, _ = awsmiddleware.GetServerTime(out.ResultMetadata)
+		o.expiration = aws.ToString(out.Expiration)
 		if seconds, err := strconv.ParseInt(out.Metadata[metaKeepUntil], 10, 64); err == nil {
 			o.keepUntil = time.Unix(seconds, 0)
 		}
@@ -120,7 +154,7 @@ func (b *bucket) getOnce(ctx context.Context, key string, opts ...func(*awss3.Op
 }
 
 func (b *bucket) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
-	receipt, err := b.put(ctx, changes[0], b.putHedged)
+	receipt, err := b.put(ctx, changes[0])
 	if err = b.classifyError(err, "PutObject"); receipt.InDoubt {
 		receipt.Err, err = err, nil
 	}
@@ -129,42 +163,72 @@ func (b *bucket) Write(ctx context.Context, changes []lease.Change) ([]lease.Rec
 
 // put returns a Receipt without a Version after a conflict. It may repeat a write that was applied,
 // which the condition makes harmless.
-func (b *bucket) put(ctx context.Context, c lease.Change, write func(context.Context, *lease.Change) (lease.Receipt, error)) (lease.Receipt, error) {
-	semaphore := b.requests
-	if c.Renewal {
-		semaphore = b.renewals
-	}
+func (b *bucket) put(ctx context.Context, c lease.Change) (lease.Receipt, error) {
 	inDoubt := false
-	return send(ctx, b, semaphore, func() (lease.Receipt, error) {
-		receipt, err := write(ctx, &c)
+	return retry(ctx, b, c.Renewal, func() (lease.Receipt, error) {
+		receipt, err := b.putHedged(ctx, &c)
 		inDoubt = inDoubt || receipt.InDoubt || isRetryable(err) && !isThrottled(err)
 		receipt.InDoubt = inDoubt && receipt.Version == ""
 		return receipt, err
 	})
 }
 
-func (b *bucket) putOnce(ctx context.Context, c *lease.Change) (receipt lease.Receipt, _ error) {
+func (b *bucket) putOnce(ctx context.Context, c *lease.Change) (lease.Receipt, error) {
+	o, err := b.putObject(ctx, c)
+	if isConflict(err) {
+		return lease.Receipt{}, nil
+	}
+	return lease.Receipt{Version: o.Version, Now: o.Now}, err
+}
+
+// putObject returns what it has stored. A conflict is an error.
+func (b *bucket) putObject(ctx context.Context, c *lease.Change, opts ...func(*awss3.Options)) (o object, _ error) {
 	in := &awss3.PutObjectInput{
 		Bucket: &b.name, Key: new(b.objectName(c.Key)), Body: requestBody(c.Data), ContentType: new("application/json"),
-		Metadata: map[string]string{metaKeepUntil: strconv.FormatInt(c.KeepUntil.Unix(), 10)}, IfMatch: &c.Version,
+		Metadata: map[string]string{metaKeepUntil: strconv.FormatInt(c.KeepUntil.Unix(), 10)}, IfMatch: b.ifMatch(c.Version),
+		ServerSideEncryption: types.ServerSideEncryption(b.options.SSEType),
 	}
 	if c.Version == "" {
-		in.IfMatch, in.IfNoneMatch = nil, new("*")
+		in.IfNoneMatch = new("*")
+	}
+	if b.options.KMSKeyID != "" {
+		in.SSEKMSKeyId = &b.options.KMSKeyID
+	}
+	if !b.isDirectoryBucket() { // which supports neither this header nor Object Lock
+		in.ContentMD5 = new(contentMD5(c.Data))
 	}
 	began := time.Now()
-	out, err := b.client.PutObject(ctx, in)
+	out, err := b.client.PutObject(ctx, in, opts...)
 	switch {
-	case isConflict(err):
-		return receipt, nil
 	case err != nil:
-		return receipt, err
+		return o, err
 	case aws.ToString(out.ETag) == "":
-		return receipt, missingHeader("ETag")
+		return o, missingHeader("ETag")
 	}
-	b.writes.Observe(time.Since(began))
-	receipt.Version = *out.ETag
-	receipt.Now, _ = awsmiddleware.GetServerTime(out.ResultMetadata)
-	return receipt, nil
+	b.hedging.writes.Observe(time.Since(began))
+	o.Data, o.Version, o.expiration = c.Data, *out.ETag, aws.ToString(out.Expiration)
+	o.Now, _ = awsmiddleware.GetServerTime(out.ResultMetadata)
+	return o, nil
+}
+
+func (b *bucket) isDirectoryBucket() bool { return strings.HasSuffix(b.name, "--x-s3") }
+
+// ifMatch returns the header for a version, or nil for none.
+func (b *bucket) ifMatch(version string) *string {
+	switch {
+	case version == "":
+		return nil
+	case b.bareETags.Load():
+		return new(strings.Trim(version, `"`))
+	}
+	return &version
+}
+
+// contentMD5 returns the checksum that a bucket with Object Lock requires.
+func contentMD5(data string) string {
+	var sum [md5.Size]byte
+	fips140.WithoutEnforcement(func() { sum = md5.Sum([]byte(data)) }) //nolint:gosec // the protocol's checksum
+	return base64.StdEncoding.EncodeToString(sum[:])
 }
 
 // requestBody hides the reader's WriteTo. The SDK closes a body as soon as the reply arrives, and
@@ -176,18 +240,20 @@ func requestBody(data string) io.ReadSeeker {
 
 // delete reports false if the object has changed. Without a version it has no condition.
 func (b *bucket) delete(ctx context.Context, key, version string) (deleted bool, err error) {
-	in := &awss3.DeleteObjectInput{Bucket: &b.name, Key: new(b.objectName(key))}
-	if version != "" {
-		in.IfMatch = &version
-	}
-	_, err = send(ctx, b, b.requests, func() (*awss3.DeleteObjectOutput, error) { return b.client.DeleteObject(ctx, in) })
+	_, err = send(ctx, b, func(ctx context.Context) (struct{}, error) { return struct{}{}, b.deleteObject(ctx, key, version) })
 	if isConflict(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
+func (b *bucket) deleteObject(ctx context.Context, key, version string) error {
+	_, err := b.client.DeleteObject(ctx, &awss3.DeleteObjectInput{Bucket: &b.name, Key: new(b.objectName(key)), IfMatch: b.ifMatch(version)})
+	return err
+}
+
 func (b *bucket) Close() error {
+	b.monitor.Close()
 	if b.conn != nil {
 		b.conn.close()
 	}

@@ -56,7 +56,7 @@ func TestOpen_ServerIgnoresConditions(t *testing.T) {
 			if grave := slices.ContainsFunc(findings, func(f checkup.Finding) bool { return f.Grave }); grave != (c.says != "") || says(findings, "ignores") == c.mayDelete {
 				t.Errorf("doctor finds %+v", findings)
 			}
-			if left := m.names(); len(left) > 0 {
+			if left := m.records(); len(left) > 0 {
 				t.Errorf("the probe left %q", left)
 			}
 		})
@@ -102,6 +102,8 @@ func TestErrors_HaveClassAndRemedy(t *testing.T) {
 		{http.MethodGet, 403, "InvalidAccessKeyId", lock.ErrRefused, lock.ErrRefused, "rejects the credentials"},
 		{http.MethodGet, 400, "ExpiredToken", lock.ErrRefused, lock.ErrUnavailable, "rejects the credentials"},
 		{http.MethodGet, 301, "PermanentRedirect", lock.ErrRefused, lock.ErrRefused, "set region="},
+		{http.MethodPut, 400, "KMS.DisabledException", lock.ErrRefused, lock.ErrUnavailable, "check kmskeyid"},
+		{http.MethodPut, 429, "TooManyRequests", lock.ErrUnavailable, lock.ErrUnavailable, "429"},
 		{http.MethodPut, 501, "NotImplemented", lock.ErrRefused, lock.ErrUnavailable, "no conditional writes"},
 		{http.MethodGet, 403, "RequestTimeTooSkewed", lock.ErrUnavailable, lock.ErrUnavailable, "NTP"},
 		{http.MethodGet, 307, "TemporaryRedirect", lock.ErrUnavailable, lock.ErrUnavailable, "307"},
@@ -109,17 +111,17 @@ func TestErrors_HaveClassAndRemedy(t *testing.T) {
 		{http.MethodPut, 507, "XMinioStorageFull", lock.ErrUnavailable, lock.ErrUnavailable, "StorageFull"},
 	} {
 		t.Run(fmt.Sprint(c.method, c.status, c.code), func(t *testing.T) {
-			t.Parallel()
-			m := startMock(t)
-			_, l := openStore(t, m.url())
-			m.failNext(-1, c.method, c.status, c.code)
-			_, err := lock.Open(expect.Context(t), m.url())
-			wantError(t, err, c.atOpen, c.says)
-			if _, err = l.TryAcquire(expect.Context(t), "name"); c.then == nil {
-				expect.OK(t, err)
-			} else {
-				wantError(t, err, c.then, c.says)
-			}
+			inMemory(t, func(t *testing.T, m *memoryMock) {
+				l := m.mustOpen(t)
+				m.failNext(-1, c.method, c.status, c.code)
+				_, err := m.open(t)
+				wantError(t, err, c.atOpen, c.says)
+				if _, err = l.TryAcquire(expect.Context(t), "name"); c.then == nil {
+					expect.OK(t, err)
+				} else {
+					wantError(t, err, c.then, c.says)
+				}
+			})
 		})
 	}
 }
@@ -293,7 +295,7 @@ func TestSweep_DeletesNothingWithoutConditions(t *testing.T) {
 	s, l := openStore(t, m.url())
 	takeAndRelease(t, l, "unused")
 	m.ahead.Store(int64(2 * time.Hour))
-	if sweep(t, s); len(m.names()) != 1 {
+	if sweep(t, s); len(m.records()) != 1 {
 		t.Errorf("a sweep leaves %q", m.names())
 	}
 }

@@ -28,7 +28,10 @@ var (
 )
 
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o := Options{Folder: u.Path, Prefix: u.Str("prefix", "")}
+	o := Options{Folder: u.Path, Prefix: u.Str("prefix", ""), SSEType: u.Str("ssetype", ""), KMSKeyID: u.Str("kmskeyid", "")}
+	if u.Has("ssetype") && o.SSEType == "" || u.Has("kmskeyid") && o.KMSKeyID == "" { // an unfilled variable must not select the default
+		u.Mistake(`parameters "ssetype" and "kmskeyid" must not be empty`)
+	}
 	if len(u.Hosts) == 1 && bucketName.MatchString(u.Hosts[0]) {
 		o.Bucket = u.Hosts[0]
 	} else {

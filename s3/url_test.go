@@ -42,6 +42,10 @@ func TestURL_Mistakes(t *testing.T) {
 		"s3://shop/a//b?" + closed:                             "folder",
 		"s3://shop/a/../b?" + closed:                           "folder",
 		"s3://shop/" + strings.Repeat("f", 513) + "?" + closed: "maximum of 512",
+		"s3://shop?ssetype=kms&" + closed:                      "one of: AES256",
+		"s3://shop?ssetype=AES256&kmskeyid=a&" + closed:        "uses no KMS key",
+		"s3://shop?kmskeyid=&" + closed:                        "must not be empty",
+		"s3://shop?kmskeyid=a%20b&" + closed:                   "without spaces",
 		"s3://x.mrap?" + closed:                                "Multi-Region",
 	} {
 		_, err := lock.Open(expect.Context(t), url)
@@ -53,7 +57,7 @@ func TestURL_Folders(t *testing.T) {
 	for path, want := range map[string]string{"": "", "/": "", "/a/b/": "a/b/", "/my%20locks/é": "my locks/é/"} {
 		m := startMock(t)
 		_, l := openStore(t, "s3://shop"+path+"?prefix=p&endpoint="+m.URL+"/")
-		if takeAndRelease(t, l, "name"); !slices.Equal(m.names(), []string{want + "p!name.json"}) {
+		if takeAndRelease(t, l, "name"); !slices.Equal(m.records(), []string{want + "p!name.json"}) {
 			t.Errorf("the path %q gives %q", path, m.names())
 		}
 	}

@@ -64,6 +64,7 @@ var variants = []variant{
 	{store: "kubernetes", name: "unrenewed", query: unrenewed + "&prefix=shop&context=test"},
 	{store: "s3", name: "seaweedfs", query: renewed + tokenBase + "&ca=$CA&region=eu-west-1", setup: "s3", options: catalog.Options{TLS: true}},
 	{store: "s3", name: "minio", query: unrenewed + "&prefix=shop&path_style=true&profile=shop", adjust: keyInProfile},
+	{store: "s3", name: "encrypted", query: "ssetype=aws:kms&kmskeyid=locks"},
 	{store: "mongodb", name: "tls", query: renewed + tokenBase, options: catalog.Options{TLS: true}, adjust: mongoCertificates},
 	{store: "mongodb", name: "replica-set", query: unrenewed + "&prefix=shop&collection=interlock_lease", setup: "mongodb-replica-set", adjust: mongoApplicationOptions},
 }
