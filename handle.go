@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/clock"
+	"github.com/interlock-go/lock/internal/engine/batcher"
 	"github.com/interlock-go/lock/internal/engine/scheduler"
 )
 
@@ -33,14 +34,15 @@ type Handle struct {
 	mu       sync.Mutex
 	running  int32 // how many functions of Do run under it
 	ttl      time.Duration
-	ended    error          // why it is not held any more; nil while it is
-	began    driver.Instant // when Acquire got the lock; zero before
-	trust    driver.Instant // the end of trust; never, if no clock ends the lock
-	limit    driver.Instant // the end of MaxHold, or never
-	asked    driver.Instant // when the last renewal was sent
-	renewAt  driver.Instant // when the next renewal is due
-	failing  bool           // the last renewal had no answer
-	releaser *releaser      // not nil once cleanup.go has the claim
+	ended    error            // why it is not held any more; nil while it is
+	began    driver.Instant   // when Acquire got the lock; zero before
+	trust    driver.Instant   // the end of trust; never, if no clock ends the lock
+	limit    driver.Instant   // the end of MaxHold, or never
+	asked    driver.Instant   // when the last renewal was sent
+	renewAt  driver.Instant   // when the next renewal is due
+	queued   *batcher.Renewal // the renewal that waits for a call, or nil; no other is due meanwhile
+	failing  bool             // the last renewal had no answer
+	releaser *releaser        // not nil once cleanup.go has the claim
 	hctx     context.Context
 	cancel   context.CancelCauseFunc
 }

@@ -256,7 +256,7 @@ func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 	l.open, l.shut = context.WithCancel(context.Background())
 	l.life, l.end = context.WithCancel(context.Background())
 	l.batcher = batcher.New(l.life, s, l.traits, batcher.Limit{Calls: cmp.Or(l.traits.Calls, 64), WithSlow: 64}, l.abandonOrphan)
-	l.renews = batcher.New(l.life, s, l.traits, batcher.Limit{Calls: 256, WithSlow: 4096}, l.abandonOrphan)
+	l.renews = batcher.NewForRenewals(l.life, s, l.traits, l.batcher)
 	l.scheduler = scheduler.New(l.due)
 	l.events.log = l.setup.log
 	if w, ok := s.(driver.Warner); ok {

@@ -20,7 +20,7 @@ func answerMost(ttl time.Duration) time.Duration {
 // due is called by the scheduler for locks that have to be renewed or freed, or whose time is
 // over. It sends all renewals together.
 func (l *locker) due(hs []*Handle, now driver.Instant) {
-	var renewals []*batcher.Request
+	var renewals []*batcher.Renewal
 	for _, h := range hs {
 		h.mu.Lock()
 		r := h.releaser
@@ -34,21 +34,36 @@ func (l *locker) due(hs []*Handle, now driver.Instant) {
 			renewals = append(renewals, t)
 		}
 	}
-	l.renews.Send(renewals...)
+	l.renews.Renew(renewals)
 }
 
 // renewal returns a renewal that is ready to be sent, or nil if it is too early for one.
-func (h *Handle) renewal(now driver.Instant) *batcher.Request {
+func (h *Handle) renewal(now driver.Instant) *batcher.Renewal {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	defer h.plan(now)
 	if !h.isOurs() || !h.renewAt.Reached(now) {
 		return nil
 	}
+	h.renewAt, h.queued = driver.Never, &batcher.Renewal{
+		Request:  batcher.Request{Claim: h.claim(driver.Renew, h.ttl), Timeout: answerMost(h.ttl + h.grace), OnDone: h.renewed},
+		Deadline: h.trust.Earlier(now.Add(h.ttl)), OnSend: h.sendsRenewal,
+	}
+	return h.queued
+}
+
+// sendsRenewal reports whether r is still needed when its turn has come.
+func (h *Handle) sendsRenewal(r *batcher.Renewal, now driver.Instant, delay time.Duration) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.queued != r || !h.isOurs() || h.trust.Reached(now) {
+		return false
+	}
 	// Plan another one, in case this one is not answered: sooner if little trust is left.
 	pause := min(h.ttl/6, max(h.trust.Left(now)/2, 100*time.Millisecond))
-	h.asked, h.renewAt = now, now.Add(max(pause, 10*time.Millisecond))
-	return &batcher.Request{Claim: h.claim(driver.Renew, h.ttl), Timeout: answerMost(h.ttl + h.grace), OnDone: h.renewed}
+	h.queued, h.asked, h.renewAt = nil, now, now.Add(max(pause, delay, 10*time.Millisecond))
+	h.plan(now)
+	return true
 }
 
 // renewed handles the answer to a renewal.
@@ -68,8 +83,8 @@ func (h *Handle) renewed(c *driver.Claim) {
 	h.failing = err != nil
 	if err == nil {
 		h.trusted(h.proven(c))
-	} else {
-		h.renewAt = now.Add(h.retryIn(now))
+	} else if h.queued == nil {
+		h.renewAt = h.retryAt(now)
 	}
 	ours := h.isOurs()
 	h.plan(now)
@@ -92,7 +107,7 @@ func (h *Handle) trusted(p proof) {
 	if p.until.Sub(h.trust) > 0 {
 		h.trust = p.until
 	}
-	h.renewAt = h.nextRenewal(p, false)
+	h.queued, h.renewAt = nil, h.nextRenewal(p, false)
 }
 
 // nextRenewal returns when to renew next: up to a third of the TTL after the last proof,
@@ -121,11 +136,16 @@ func (h *Handle) nextRenewal(p proof, first bool) driver.Instant {
 	return at.Align(grid)
 }
 
-// retryIn returns the pause after a failed renewal. It gets shorter towards the end of
+// retryAt returns when to repeat a failed renewal. The pause gets shorter towards the end of
 // trust, so that the store has many chances to answer. h.mu is held.
-func (h *Handle) retryIn(now driver.Instant) time.Duration {
-	pause := min(h.ttl/12, time.Second, h.trust.Left(now)/3)
-	return max(pause/2+backoff.Jitter(pause/2), 10*time.Millisecond)
+func (h *Handle) retryAt(now driver.Instant) driver.Instant {
+	longest := min(h.ttl/12, time.Second)
+	pause := min(longest, h.trust.Left(now)/3)
+	at := now.Add(max(pause/2+backoff.Jitter(pause/2), 10*time.Millisecond))
+	if pause == longest {
+		return at.Align(longest / 8) // so that retries share calls too
+	}
+	return at
 }
 
 // unanswered returns why a claim is Unknown, or Gone without having had the lock.

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -21,14 +22,16 @@ const levelLifetime = time.Minute
 
 // backlog has the requests that wait for a call to one server.
 type backlog struct {
-	size   [levels]int
-	urgent [levels]queue // releases and renewals
-	takes  [levels]queue // acquisitions, which go after them
-	turn   int           // the level of the last batch
+	size     [levels]int
+	urgent   [levels]queue        // releases and renewals
+	takes    [levels]queue        // acquisitions, which go after them
+	renewals [levels]renewalQueue // which join urgent one batch at a time
+	turn     int                  // the level of the last batch
 
 	level      map[string]int // of the names above levelFull
 	lastSplit  time.Time
 	lastAnswer time.Time
+	lastAsked  time.Time // when the call of lastAnswer began
 }
 
 func newBacklog(batch int, sameName bool) backlog {
@@ -39,32 +42,43 @@ func newBacklog(batch int, sameName bool) backlog {
 	return q
 }
 
-func (q *backlog) push(r *Request) {
+// levelOf also sets r.name.
+func (q *backlog) levelOf(r *Request) int {
 	if q.level != nil && time.Since(q.lastSplit) > levelLifetime {
 		q.level = nil
 	}
 	r.name = r.Claim.Name
-	level := q.level[r.name]
+	return q.level[r.name]
+}
+
+func (q *backlog) push(r *Request) {
+	level := q.levelOf(r)
 	if r.queue = &q.urgent[level]; r.Claim.Op == driver.Take {
 		r.queue = &q.takes[level]
 	}
 	r.queue.push(r)
 }
 
-func (q *backlog) lenAt(level int) int { return q.urgent[level].len + q.takes[level].len }
+func (q *backlog) lenAt(level int) int {
+	return q.urgent[level].len + q.takes[level].len + len(q.renewals[level].all)
+}
 
 func (q *backlog) len() int {
 	return q.lenAt(levelFull) + q.lenAt(levelReduced) + q.lenAt(levelSingle)
 }
 
 // nextBatch removes the first requests of one level. The levels take turns. The backlog must
-// not be empty, and one has room for one request.
-func (q *backlog) nextBatch(one []*Request) []*Request {
+// not be empty, and one has room for one request. The batch is empty if all its renewals were dropped.
+// See renewalQueue.admit for exclusive and delay.
+func (q *backlog) nextBatch(one []*Request, exclusive int, delay func() time.Duration) []*Request {
 	for q.turn = (q.turn + 1) % levels; q.lenAt(q.turn) == 0; {
 		q.turn = (q.turn + 1) % levels
 	}
-	batch := one
-	if n := min(q.lenAt(q.turn), q.size[q.turn]); n > 1 {
+	batch, size := one, q.size[q.turn]
+	if renewals := &q.renewals[q.turn]; len(renewals.all) > 0 {
+		renewals.admit(&q.urgent[q.turn], size, cmp.Or(exclusive, size), delay())
+	}
+	if n := min(q.urgent[q.turn].len+q.takes[q.turn].len, size); n > 1 {
 		batch = make([]*Request, 0, n)
 	}
 	return q.takes[q.turn].fill(q.urgent[q.turn].fill(batch))
@@ -84,7 +98,7 @@ func (q *backlog) completed(batch []*Request, began time.Time, timedOut bool) {
 		}
 	}
 	if answered {
-		q.lastAnswer = time.Now()
+		q.lastAnswer, q.lastAsked = time.Now(), began
 	}
 	q.split(unanswered, began)
 }

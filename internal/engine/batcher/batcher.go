@@ -3,6 +3,7 @@
 //
 // One server's or one name's trouble stays there. Each server has its own queues and limits
 // (lane.go), and the names of a slow call are sent in smaller batches next time (backlog.go).
+// Renewals that have to wait go in the order of their deadlines (renewals.go).
 package batcher
 
 import (
@@ -53,6 +54,8 @@ type Request struct {
 type Limit struct {
 	Calls    int // not counting slow ones
 	WithSlow int // no call begins beside slow ones if there are this many in all
+
+	exclusive int // renewals of exclusive locks in one call; 0 for a full batch
 }
 
 // New returns a Batcher. It works until life ends. See Do for orphan.

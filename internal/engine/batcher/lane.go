@@ -43,6 +43,8 @@ type lane struct {
 	most     int64        // how many callers may make their calls by themselves at a time
 	inline   atomic.Int64 // how many do so now
 	busy     atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
+	behind   atomic.Bool  // renewals wait for a Limited store, although it answers
+	yieldsTo *lane        // of the renewals, or nil
 	sent     atomic.Int64 // counts the requests that were queued
 	dones    sync.Pool    // channels for Do. Each lane has its own: one from a synctest bubble must stay in it
 
@@ -74,7 +76,7 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 	if t.Prompt {
 		b.most = int64(limit.Calls)
 	}
-	if p, ok := store.(Pipelined); ok {
+	if p, ok := store.(Pipelined); ok && !b.isLimited() {
 		b.maxCalls = p.MaxCalls()
 	}
 	if limit.Calls == 1 {
@@ -165,14 +167,16 @@ type call struct {
 
 // dispatch starts calls as long as requests wait and there is capacity. b.mu is held.
 func (b *lane) dispatch() {
-	for b.waiting.len() > 0 && b.hasCapacity() {
-		b.workers.Go(b.nextBatch())
+	for c := b.nextBatch(); c != nil; c = b.nextBatch() {
+		b.workers.Go(c)
 	}
 }
 
 // hasCapacity reports whether another call may begin. b.mu is held.
 func (b *lane) hasCapacity() bool {
 	switch {
+	case b.yieldsTo != nil && b.yieldsTo.behind.Load():
+		return len(b.inFlight) == 0
 	case len(b.inFlight) < b.limit.Calls, b.canPipeline():
 		return true
 	case len(b.inFlight) >= b.limit.WithSlow:
@@ -183,7 +187,7 @@ func (b *lane) hasCapacity() bool {
 		slow = b.slowAfter(slow)
 	}
 	for _, c := range b.inFlight {
-		if now.Sub(c.began) < slow {
+		if now.Sub(b.lastProgress(c)) < slow {
 			prompt++
 		}
 	}
@@ -192,15 +196,24 @@ func (b *lane) hasCapacity() bool {
 
 // slowAfter returns the age from which a call is slow for this server. b.mu is held.
 func (b *lane) slowAfter(least time.Duration) time.Duration {
+	if b.isLimited() { // further calls would only queue in a Limited store, however late it answers
+		least = max(least, 2*b.rtt.Last())
+	}
 	return max(least, min(2*b.rtt.Peak(), maxSlowCallAge))
 }
 
-// nextBatch makes a call of the requests that are first in the queues. b.mu is held.
+// nextBatch makes a call of the requests that are first in the queues. It returns nil if there are
+// none, or there is no capacity. b.mu is held.
 func (b *lane) nextBatch() *call {
-	c := new(call)
-	c.requests = b.waiting.nextBatch(c.alone.request[:0])
-	b.startBatch(c)
-	return c
+	for b.waiting.len() > 0 && b.hasCapacity() {
+		c := new(call)
+		if c.requests = b.waiting.nextBatch(c.alone.request[:0], b.limit.exclusive, b.busyDelay); len(c.requests) > 0 {
+			b.startBatch(c)
+			return c
+		}
+	}
+	b.behind.Store(b.isLimited() && b.waiting.len() > 0 && time.Since(b.waiting.lastAnswer) < b.slowAfter(slowCallAge))
+	return nil
 }
 
 // startBatch gives a call its Context, and counts it as under way. b.mu is held.
@@ -306,8 +319,7 @@ func (b *lane) next(c *call) *call {
 
 // nextCall returns a call for this worker, or nil, and starts further ones. b.mu is held.
 func (b *lane) nextCall() *call {
-	if b.waiting.len() > 0 && b.hasCapacity() {
-		next := b.nextBatch()
+	if next := b.nextBatch(); next != nil {
 		b.dispatch()
 		return next
 	}
@@ -330,7 +342,7 @@ func (b *lane) watch() {
 	var told []*Request
 	b.mu.Lock()
 	for _, c := range slices.Clone(b.inFlight) {
-		if !c.split && time.Since(c.began) >= b.slowAfter(slowCallAge) {
+		if !c.split && time.Since(b.lastProgress(c)) >= b.slowAfter(slowCallAge) {
 			c.split = true // now, since a renewal is repeated before its call has timed out
 			b.waiting.split(c.requests, c.began)
 		}
