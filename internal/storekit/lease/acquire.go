@@ -29,19 +29,22 @@ func (e *edit) acquire(c *driver.Claim) driver.Answer {
 	if mayQueue && e.attempt >= contended {
 		further = false // newcomers compete for a slot, but not for a place in the queue
 	}
+	yields := e.yieldsToHolder(e.config.paceOf(c))
 	switch {
 	case place >= 0 && place < admitted:
 		e.Waiters = slices.Delete(e.Waiters, place, place+1)
 		return e.grant(c, entry, place)
 	case place < 0 && further && e.hasRoomFor(&entry):
 		return e.grant(c, entry, len(e.Waiters))
-	case place < 0 && mayQueue && e.hasRoomFor(&entry):
+	case place < 0 && mayQueue && !yields && e.hasRoomFor(&entry):
 		place, e.Waiters = len(e.Waiters), append(e.Waiters, entry)
 	}
 	answer := driver.Answer{State: driver.Held}
 	if place >= 0 {
 		answer.State = driver.Queued
-		e.keepPlace(&e.Waiters[place], e.config.paceOf(c))
+		if !yields {
+			e.keepPlace(&e.Waiters[place], e.config.paceOf(c))
+		}
 	}
 	if len(e.Holders) > 0 {
 		answer.Holder, answer.Left = e.Holders[0].owner(), e.Holders[0].left(e.earliest)
@@ -99,7 +102,7 @@ func (e *edit) freeSlot(id string, n, ahead int) int {
 func (e *edit) keepPlace(waiter *Entry, p pace) {
 	life := p.waiterTTL.Milliseconds()
 	due := life * 2 / 3
-	if slices.ContainsFunc(e.Holders, func(h Entry) bool { return !h.Released && h.Until-e.latest < h.TTL/2 }) {
+	if e.hasLateHolder() {
 		due = life / 3
 	}
 	if waiter.Until-e.latest < due {

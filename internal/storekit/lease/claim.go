@@ -12,6 +12,8 @@ type claimState struct {
 	last atomic.Pointer[view]
 	// confirmed is the Until of the claim's entry in a write that the storage has confirmed.
 	confirmed atomic.Int64
+	// freeFailed says that a Free has failed, so that it is now repeated in the background.
+	freeFailed atomic.Bool
 
 	// Only Take writes these.
 	wrote    bool             // the record may have an entry of the claim
@@ -68,6 +70,9 @@ func (v *view) isLone(c *driver.Claim) bool {
 // fail answers a claim whose call failed.
 func fail(c *driver.Claim, err error) {
 	c.Answer = driver.Answer{Err: err}
+	if c.Op == driver.Free {
+		stateOf(c).freeFailed.Store(true)
+	}
 	if c.Op == driver.Take && !stateOf(c).wrote {
 		c.State = driver.Gone
 	}

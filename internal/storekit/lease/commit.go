@@ -21,6 +21,9 @@ type update struct {
 	apply  func(*update) // changes edit; called again after each conflict
 	group  *group        // may be nil
 
+	hasUserContext bool // see caller.go
+
+	conflicted   *view           // the base of the last write
 	edit         *edit           // nil if the record must be read
 	patch        *Patch          // the edit, if it is written as one
 	holdsPatches bool            // patch is not the edit, but makes way for it
@@ -37,6 +40,7 @@ func (s *Store) commit(ctx context.Context, updates []*update) {
 	}
 	var pause backoff.Exponential
 	for attempt := 0; ; attempt++ {
+		began := time.Now()
 		if s.peeker != nil {
 			s.read(ctx, filter(updates, func(u *update) bool { return len(u.claims) > 0 }), attempt, true)
 		}
@@ -49,7 +53,7 @@ func (s *Store) commit(ctx context.Context, updates []*update) {
 			backoff.Sleep(ctx, tick)
 		} else if attempt > 0 { // the first usually ends with a create, or an outdated cached view
 			pause.Min, pause.Max = s.retryPauses(ctx, updates)
-			backoff.Sleep(ctx, pause.Next())
+			backoff.Sleep(ctx, max(pause.Next(), renewalPause(updates, time.Since(began))))
 		}
 		if ctx.Err() != nil {
 			failAll(updates, fmt.Errorf("%w: %w until the timeout", driver.ErrUnavailable, ErrConflict))
@@ -154,10 +158,10 @@ func (s *Store) snapshots(ctx context.Context, updates []*update, peek bool) ([]
 		}
 	}
 	if peek {
-		return s.peeker.Peek(ctx, keys)
+		return request(ctx, s, updates[0], func(ctx context.Context) ([]Snapshot, error) { return s.peeker.Peek(ctx, keys) })
 	}
 	if wanted == nil {
-		return s.backend.Read(ctx, keys)
+		return request(ctx, s, updates[0], func(ctx context.Context) ([]Snapshot, error) { return s.backend.Read(ctx, keys) })
 	}
 	snapshots, err := s.creator.ReadOrCreate(ctx, keys, wanted)
 	// Also after an error other than a timeout: unused records may have filled the storage.
@@ -184,10 +188,7 @@ func (s *Store) write(ctx context.Context, updates []*update, attempt int) {
 		changes[i].Attempt = attempt
 	}
 	sent := driver.Now()
-	receipts, err := s.backend.Write(ctx, changes)
-	if err == nil && ctx.Err() != nil {
-		err = fmt.Errorf("%w: the write was not confirmed in time: %w", driver.ErrUnavailable, ctx.Err())
-	}
+	receipts, err := request(ctx, s, updates[0], func(ctx context.Context) ([]Receipt, error) { return s.writeInTime(ctx, changes) })
 	for i, u := range updates {
 		base := u.edit.base
 		if base.version == "" {
@@ -219,8 +220,16 @@ func (s *Store) write(ctx context.Context, updates []*update, attempt int) {
 			s.finish(u, v)
 			s.local.wake(u.key, &v.Record, base.data == "" && u.patch != nil && u.claims[0].Op == driver.Free)
 		}
-		u.edit = nil
+		u.edit, u.conflicted = nil, base
 	}
+}
+
+func (s *Store) writeInTime(ctx context.Context, changes []Change) ([]Receipt, error) {
+	receipts, err := s.backend.Write(ctx, changes)
+	if err == nil && ctx.Err() != nil {
+		err = fmt.Errorf("%w: the write was not confirmed in time: %w", driver.ErrUnavailable, ctx.Err())
+	}
+	return receipts, err
 }
 
 func areRenewals(claims []*driver.Claim) bool {

@@ -11,7 +11,9 @@ import (
 func (s *Store) Detach(ctx context.Context, c *driver.Claim) {
 	renewal := *c
 	renewal.Op, renewal.Sent = driver.Renew, driver.Now()
-	s.Do(ctx, []*driver.Claim{&renewal})
+	updates := s.updatesFor([]*driver.Claim{&renewal})
+	updates[0].hasUserContext = true
+	s.commit(ctx, updates) // in no group, which would end with ctx
 	c.Answer = renewal.Answer
 }
 

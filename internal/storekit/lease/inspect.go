@@ -31,7 +31,10 @@ func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 			return
 		}
 		keyPrefix := Key(s.config.Prefix, prefix)
-		for snapshot, err := range lister.List(ctx, s.config.StoredPrefix(keyPrefix)) {
+		list := func(ctx context.Context) iter.Seq2[Snapshot, error] {
+			return lister.List(ctx, s.config.StoredPrefix(keyPrefix))
+		}
+		for snapshot, err := range shield(ctx, s, list) {
 			if err != nil {
 				yield(driver.Entry{}, err)
 				return
@@ -73,7 +76,7 @@ func (s *Store) Revoke(ctx context.Context, holder driver.Entry) error {
 
 // withRecord calls apply with a lock's record, and writes it if apply marks it as changed.
 func (s *Store) withRecord(ctx context.Context, name string, apply func(*edit)) error {
-	u := &update{key: Key(s.config.Prefix, name), decode: Decode, apply: func(u *update) { apply(u.edit) }}
+	u := &update{key: Key(s.config.Prefix, name), hasUserContext: true, decode: Decode, apply: func(u *update) { apply(u.edit) }}
 	s.commit(ctx, []*update{u})
 	return u.err
 }

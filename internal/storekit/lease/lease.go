@@ -124,6 +124,7 @@ type Config struct {
 	Resolution time.Duration // of the storage's clock
 	Batch      int           // keys in one call; 0 stands for 1
 	RenewBatch int           // keys in one call for renewals, if that is more than Batch
+	RenewCalls int           // calls for renewals at a time; 0 stands for Traits.Calls
 	Parallel   int           // backend calls at a time for one batch of claims; 0 stands for 1
 	Patches    bool          // Write applies Change.Patch
 

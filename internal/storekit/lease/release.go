@@ -8,6 +8,9 @@ import (
 
 // release removes the claim's entry, or keeps it until Keep has passed.
 func (e *edit) release(c *driver.Claim) driver.Answer {
+	if stateOf(c).freeFailed.Load() && indexOf(e.Waiters, c.ID) >= 0 && e.yieldsToHolder(e.config.paceOf(c)) {
+		return driver.Answer{Err: driver.ErrUnavailable}
+	}
 	e.voidLateWrite(stateOf(c))
 	if i := indexOf(e.Holders, c.ID); i >= 0 {
 		e.changed = true

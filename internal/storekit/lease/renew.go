@@ -1,10 +1,16 @@
 package lease
 
 import (
+	"context"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
 )
+
+type renewalKey struct{}
+
+// IsRenewal reports whether a call of a [Backend] serves renewals, which should not queue behind others.
+func IsRenewal(ctx context.Context) bool { return ctx.Value(renewalKey{}) != nil }
 
 func (e *edit) renew(c *driver.Claim) driver.Answer {
 	switch i := indexOf(e.Holders, c.ID); {

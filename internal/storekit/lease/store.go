@@ -32,6 +32,9 @@ type Store struct {
 	groups  groups
 	sweeps  sweepSchedule
 	reads   rtt.Estimator
+	callers chan struct{} // a semaphore: see shield
+	life    context.Context
+	end     context.CancelFunc
 }
 
 // New returns a Store, which owns the backend.
@@ -43,7 +46,9 @@ func New(backend Backend, config Config) *Store {
 	config.Batch, config.Parallel = max(config.Batch, 1), max(config.Parallel, 1)
 	config.MaxRecordSize, config.MaxSlots = cmp.Or(config.MaxRecordSize, MaxRecordSize), cmp.Or(config.MaxSlots, MaxSlots)
 	config.MaxPoll = max(config.MaxPoll, leastMaxPoll)
-	s := &Store{backend: backend, config: config}
+	config.RenewBatch, config.RenewCalls = max(config.RenewBatch, config.Batch), cmp.Or(config.RenewCalls, t.Calls, 64)
+	s := &Store{backend: backend, config: config, callers: make(chan struct{}, maxCallers)}
+	s.life, s.end = context.WithCancel(context.Background())
 	s.watcher, s.config.Traits.Watch = backend.(Watcher)
 	s.creator, _ = backend.(Creator)
 	s.peeker, _ = backend.(Peeker)
@@ -54,8 +59,12 @@ func New(backend Backend, config Config) *Store {
 // Traits implements [driver.Store].
 func (s *Store) Traits() driver.Traits { return s.config.Traits }
 
+// RenewalLimit makes renewals wait in package lock, which knows their deadlines.
+func (s *Store) RenewalLimit() (calls, locks int) { return s.config.RenewCalls, s.config.RenewBatch }
+
 // Close implements [driver.Store].
 func (s *Store) Close() error {
+	s.end()
 	s.sweeps.stop()
 	return s.backend.Close()
 }
@@ -64,7 +73,7 @@ func (s *Store) Close() error {
 func (s *Store) Do(ctx context.Context, claims []*driver.Claim) {
 	size, parallel := s.config.Batch, s.config.Parallel
 	if areRenewals(claims) {
-		size = max(size, s.config.RenewBatch)
+		ctx, size = context.WithValue(ctx, renewalKey{}, true), s.config.RenewBatch
 	} else if s.config.ClockFloor {
 		parallel = len(claims) // so that new names wait for the same tick
 	}

@@ -32,7 +32,7 @@ func (s *Store) RemoveRecord(ctx context.Context, name string) error {
 
 // withSuccess is withRecord for the record of a job.
 func (s *Store) withSuccess(ctx context.Context, name string, decode func(string) (Record, error), apply func(*edit)) error {
-	u := &update{key: SuccessKey(s.config.Prefix, name), isJob: true, decode: decode, apply: func(u *update) { apply(u.edit) }}
+	u := &update{key: SuccessKey(s.config.Prefix, name), isJob: true, hasUserContext: true, decode: decode, apply: func(u *update) { apply(u.edit) }}
 	s.commit(ctx, []*update{u})
 	return u.err
 }

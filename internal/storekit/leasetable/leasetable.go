@@ -61,7 +61,7 @@ func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Sto
 	config := lease.Config{
 		Traits: driver.Traits{Guarantees: g, Slack: 5 * time.Millisecond, Calls: d.calls},
 		Prefix: o.Prefix, Location: strings.ToLower(t.name.schema + "." + t.name.table), // some servers ignore case
-		Resolution: d.resolution, Batch: maxBatch, RenewBatch: maxBatch,
+		Resolution: d.resolution, Batch: maxBatch, RenewBatch: maxBatch, RenewCalls: d.maxCalls,
 		Patches: d != SQLite, // which has no round trip
 	}
 	if !t.batches && d == MySQL { // the server lets concurrent commits share a flush
