@@ -136,7 +136,7 @@ func (p *claimState) enqueue(ctx context.Context, c *driver.Claim) (alone bool, 
 		case err == nil:
 			return alone, nil
 		case errors.Is(err, zk.ErrNoNode) && missing:
-			if err := p.s.makePath(ctx, p.s.st.o.Prefix, p.s.st.o.ownACL()); err != nil {
+			if err := p.s.makePrefix(ctx); err != nil {
 				return false, err
 			}
 		case errors.Is(err, zk.ErrNoNode), errors.Is(err, zk.ErrNodeExists):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/interlock-go/lock"
@@ -34,6 +35,11 @@ func (st *store) probeSession(ctx context.Context, e endpoint, use func(g sessio
 }
 
 var errSeparate = errors.New("are not members of one ensemble")
+
+// separateError returns the error with which Open refuses such servers.
+func separateError(err error) error {
+	return fmt.Errorf("%w: %w, so each would grant the same lock: list only the servers of one ensemble", lock.ErrUnsupported, err)
+}
 
 // checkSameEnsemble returns errSeparate if two servers keep separate locks, and another
 // error if it cannot tell.
@@ -66,12 +72,9 @@ func (st *store) checkSameEnsemble(ctx context.Context, known, other endpoint) e
 
 // checkEnsemble finds out which faults the servers survive, and refuses a standalone server
 // beside other servers. It skips those that are unreachable.
-func (st *store) checkEnsemble(ctx context.Context, s *session) error {
+func (st *store) checkEnsemble(ctx context.Context, s *session, surveyed []attempt) error {
 	l, _ := s.currentConn()
 	config, err := s.get(ctx, configPath)
-	if errors.Is(err, errAuthRequired) { // the server has closed the session
-		return err
-	}
 	st.survives = driver.FaultRestart | driver.FaultClock
 	if _, single := st.singlePointOfFailure(config.data); err == nil && !single {
 		st.survives |= driver.FaultServer | driver.FaultPartition
@@ -80,11 +83,12 @@ func (st *store) checkEnsemble(ctx context.Context, s *session) error {
 		return nil //nolint:nilerr // only proof refuses a URL
 	}
 	for _, e := range st.endpoints() {
-		if e == l.server || e.isDualStackOf(l.server) {
+		silent := slices.ContainsFunc(surveyed, func(a attempt) bool { return a.server == e && a.err != nil })
+		if silent || e == l.server || e.isDualStackOf(l.server) {
 			continue
 		}
 		if err := st.checkSameEnsemble(ctx, l.server, e); errors.Is(err, errSeparate) {
-			return fmt.Errorf("%w: %w, so each would grant the same lock: list only the servers of one ensemble", lock.ErrUnsupported, err)
+			return separateError(err)
 		}
 	}
 	return nil

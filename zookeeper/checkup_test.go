@@ -54,7 +54,10 @@ func TestCheckupFindsTwoEnsembles_Long(t *testing.T) {
 	o := testserver.ZooKeeperOptions{Members: 2, Tick: time.Second, Settings: []string{"localSessionsEnabled=true", "localSessionsUpgradingEnabled=true"}}
 	a, b := testserver.NeedZooKeeper(t, o), testserver.NeedZooKeeper(t, o)
 	for separate, addrs := range map[bool][]string{false: a.Addrs(), true: append(a.Addrs(), b.Addrs()...)} {
-		all, err := storeOn(t, addrs, options(a)).Checkup(t.Context())
+		st, err := newStore(checkup.ReadOnly(t.Context()), addrs, options(a), nil)
+		must(t, err)
+		all, err := st.Checkup(t.Context())
+		must(t, st.Close())
 		if err != nil || slices.ContainsFunc(all, func(f checkup.Finding) bool { return f.Grave }) != separate {
 			t.Errorf("separate %v: %+v, %v", separate, all, err)
 		}

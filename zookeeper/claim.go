@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -29,6 +30,8 @@ type claimState struct {
 
 	madeParent bool // it created the container
 	released   bool // markReleased has had its answer
+
+	retirement *time.Timer // see retireLater
 }
 
 // enter returns the claim's state. If the claim has none, or one in an ended session, it
@@ -58,6 +61,9 @@ func (st *store) enter(ctx context.Context, c *driver.Claim) (*claimState, error
 // leave removes the claim from its session, once nothing of it is at the servers.
 func (p *claimState) leave() {
 	p.left.Do(func() {
+		if p.retirement != nil {
+			p.retirement.Stop()
+		}
 		p.setWatcher(nil)
 		p.s.removeLock(p)
 		p.s.pruneLater(p.parent, p.madeParent)

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/go-zookeeper/zk"
-
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
@@ -20,8 +18,7 @@ import (
 
 // client connects one session to the servers. It has one connection at a time. It changes
 // to the next server when the connection breaks, or when an answer is late and another
-// server can be reached before it comes. Only the servers decide that the session has
-// ended.
+// server resumes the session. Only the servers decide that the session has ended.
 type client struct {
 	st        *store
 	requested time.Duration // the requested session timeout
@@ -41,6 +38,7 @@ type client struct {
 	timeout    time.Duration // of the session: as requested, then as the servers set it
 	id         int64         // 0 before there is a session
 	password   string
+	creator    endpoint       // the server that created the session
 	since      driver.Instant // when the session was requested
 	conn       *serverConn    // nil without a connection
 	round      int            // number of the current or next round of attempts, one at each server
@@ -78,82 +76,81 @@ func (c *client) replyTimeout(rounds int) time.Duration {
 
 // reconnectLoop keeps the session connected until it ends.
 func (c *client) reconnectLoop() {
+	defer c.st.ensemble.clients.Delete(c)
 	defer c.finish(errClosed)
 	server, _ := c.st.preferred.Load().(endpoint)
-	var refusal error // the most telling error of this round
-	var next net.Conn // a connection that is already open
-	sure := true      // no server of this round is likely to answer the next one
+	var round []attempt  // the failures of this round
+	var next *serverConn // the replacement of the last connection
+	sure := true         // no server of this round is likely to answer the next one
 	delay := backoff.Exponential{Min: 2 * minReconnectDelay, Max: time.Second}
-	for failures := 0; ; {
+	for failures := 0; c.ctx.Err() == nil; {
 		if next == nil {
-			ctx, cancel := context.WithTimeout(c.ctx, lookupGrace)
-			_ = c.st.dialer.Await(ctx, c.st.servers, lookupGrace) // the last good addresses will do
-			cancel()
+			c.st.refreshEndpoints(c.ctx)
 		}
 		servers := c.st.endpoints()
-		if next == nil && !slices.Contains(servers, server) {
+		if !slices.Contains(servers, server) {
 			server = servers[0]
 		}
 		n := len(servers)
 		limit := c.replyTimeout(failures / n)
-		l, err := c.connect(server, next, limit)
-		tried := server
-		next, server = nil, server.nextIn(servers)
-		if errors.Is(err, zk.ErrSessionExpired) || errors.Is(err, errSessionShortened) {
-			c.finish(err)
+		var err error
+		if next == nil {
+			next, err = c.connect(server, limit)
 		}
-		if c.ctx.Err() != nil {
-			if l != nil {
-				l.fail(errClosed)
-			}
+		if c.ctx.Err() != nil { // which ends the connection too
 			return
 		}
 		if err == nil {
-			began := time.Now()
-			next, server = c.serve(l, limit)
+			l, began := next, time.Now()
+			next = c.serve(l, limit)
 			if c.closed.Load() {
 				return
 			}
-			refusal = nil
+			server, servers = l.server, c.st.endpoints()
 			useful := l.useful() || time.Since(began) > requestTimeout
 			if useful {
-				failures = 0
+				failures, round, sure = 0, nil, true
 				delay.Reset()
 			}
 			if next != nil {
 				failures++
+				continue
 			}
-			if next != nil || useful {
+			if useful {
 				if time.Since(began) < minReconnectDelay { // otherwise it would connect thousands of times a second
 					select {
 					case <-time.After(minReconnectDelay):
 					case <-c.ctx.Done():
 					}
 				}
+				server = server.nextIn(servers)
 				continue
 			}
 			err = errBroken
 		}
-		err = fmt.Errorf("%v: %w", tried, err)
-		if refusal == nil || !isUnreachable(err) { // such as the IPv6 address of a server without IPv6
-			refusal = err
+		foreign, _ := errors.AsType[foreignError](err)
+		round = append(round, attempt{server: server, origin: foreign.origin, err: err})
+		if c.st.followReplacement(round) {
+			sure, round = true, nil
+			continue
 		}
-		c.set(func() { c.lastErr = refusal })
+		server = server.nextIn(servers)
+		roundErr := c.st.roundError(round, len(round) >= n)
+		c.set(func() { c.lastErr = roundErr })
 		sure = sure && !isTransient(err, failures/n)
-		if failures++; failures%n == 0 {
+		failures++
+		if len(round) >= n {
 			c.backOff(delay.Next(), sure)
-			sure, refusal = true, nil
+			sure, round = true, nil
 		}
 	}
 }
 
-// connect makes the session's next connection, over conn if that is not nil.
-func (c *client) connect(server endpoint, conn net.Conn, limit time.Duration) (*serverConn, error) {
-	if conn == nil {
-		var err error
-		if conn, err = c.st.dial(c.ctx, server, limit); err != nil {
-			return nil, err
-		}
+// connect makes the session's next connection.
+func (c *client) connect(server endpoint, limit time.Duration) (*serverConn, error) {
+	conn, err := c.st.dial(c.ctx, server, limit)
+	if err != nil {
+		return nil, err
 	}
 	return c.handshake(conn, server, max(limit, c.replyTimeout(0)))
 }
@@ -218,9 +215,9 @@ func (c *client) isNew() bool {
 	return c.cause == nil && (c.id == 0 || driver.Now().Sub(c.since) < maxIdleAge(c.timeout))
 }
 
-// awaitConn waits for a connection. It fails when all servers have been tried in vain since
-// the call began. With forever it keeps waiting, and does not shorten the pauses between
-// rounds.
+// awaitConn waits for a connection that is not stalled. It fails when all servers have been tried
+// in vain since the call began. With forever it keeps waiting, does not shorten the pauses between
+// rounds, and takes a stalled connection too.
 func (c *client) awaitConn(ctx context.Context, forever bool) (*serverConn, error) {
 	until := 0
 	for {
@@ -231,11 +228,16 @@ func (c *client) awaitConn(ctx context.Context, forever bool) (*serverConn, erro
 		}
 		failed, backingOff := c.failed >= until, c.backingOff
 		c.mu.Unlock()
+		var recovered <-chan struct{}
 		switch {
 		case cause != nil:
 			return nil, cause
 		case l != nil && l.ctx.Err() == nil: // otherwise it is broken and about to be replaced
-			return l, nil
+			recovered = l.stalled()
+			if recovered == nil || forever {
+				return l, nil
+			}
+			err = fmt.Errorf("%v: %w", l.server, errStalled)
 		case failed && !forever:
 			return nil, err
 		case backingOff && !forever:
@@ -246,6 +248,7 @@ func (c *client) awaitConn(ctx context.Context, forever bool) (*serverConn, erro
 		}
 		select {
 		case <-changed:
+		case <-recovered:
 		case <-ctx.Done():
 			if err == nil {
 				return nil, ctx.Err()
@@ -260,55 +263,6 @@ func (c *client) currentConn() (*serverConn, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.conn, c.changed
-}
-
-// serve offers the connection to callers until it breaks, and returns the server to try
-// next. If an answer is late, and another server can be reached before it comes, serve
-// returns the connection to that server. So a long distance alone never breaks a
-// connection. It does the same when the server's name no longer resolves to its address,
-// once another server accepts sessions.
-func (c *client) serve(l *serverConn, limit time.Duration) (net.Conn, endpoint) {
-	c.set(func() { c.conn, c.lastErr = l, nil })
-	defer func() {
-		c.set(func() { c.conn, c.lastErr = nil, errBroken })
-		l.fail(errBroken)
-	}()
-	look := time.NewTicker(max(limit/4, 10*time.Millisecond))
-	defer look.Stop()
-	for other := l.server; ; {
-		select {
-		case <-l.ctx.Done():
-			return nil, l.server.nextIn(c.st.endpoints())
-		case <-look.C:
-		}
-		limit = max(limit, c.replyTimeout(0))
-		servers, oldest := c.st.endpoints(), l.oldest()
-		late := func(d time.Duration) bool {
-			return !oldest.IsZero() && l.oldest() == oldest && oldest.Add(d).Reached(driver.Now())
-		}
-		moved := !slices.Contains(servers, l.server)
-		if !moved && !late(limit) {
-			continue
-		}
-		// Reconnecting to the same server loses the requests under way, and helps only if
-		// the connection is dead without an error. So wait longer.
-		if other = other.nextIn(servers); other == l.server && !late(min(c.requested/3, requestTimeout)) {
-			continue
-		}
-		if !late(limit) && !c.st.acceptsSessions(l.ctx, other, limit) {
-			continue
-		}
-		conn, err := c.st.dial(l.ctx, other, limit)
-		switch {
-		case err != nil && late(requestTimeout):
-			return nil, other.nextIn(servers) // waiters must learn that their watches are dead
-		case err != nil: // there is no better connection
-		case (moved || late(limit)) && l.ctx.Err() == nil:
-			return conn, other
-		default:
-			conn.Close()
-		}
-	}
 }
 
 // end closes the session at the servers, and waits for their answer or the end of ctx.

@@ -1,12 +1,14 @@
 package zookeeper
 
 import (
+	"context"
 	"slices"
 	"time"
 )
 
-// lookupGrace is how long a reconnect waits for new addresses.
-const lookupGrace = 100 * time.Millisecond
+// lookupGrace is how long a reconnect waits for new addresses. It is long enough for the dialer to
+// mark the last ones as unconfirmed.
+const lookupGrace = 300 * time.Millisecond
 
 // endpoint is one address of a server.
 type endpoint struct {
@@ -29,6 +31,13 @@ func (e endpoint) isDualStackOf(other endpoint) bool {
 // nextIn returns the endpoint after e, or the first if e is not among them.
 func (e endpoint) nextIn(all []endpoint) endpoint {
 	return all[(slices.Index(all, e)+1)%len(all)]
+}
+
+// refreshEndpoints looks the servers' names up, and waits briefly for the answers.
+func (st *store) refreshEndpoints(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lookupGrace)
+	defer cancel()
+	_ = st.dialer.Await(ctx, st.servers, lookupGrace) // the last good addresses will do
 }
 
 // endpoints returns the known addresses of the servers: at least one, without duplicates, and

@@ -47,7 +47,8 @@ func TestSlowNameWithDeadAddresses_Long(t *testing.T) {
 	within(t, 20*time.Second, "the lock is confirmed", func() bool { return h.Confirm(t.Context()) == nil })
 }
 
-// The name moves while the old address keeps working.
+// The name moves while the old address keeps working. Another ensemble is followed only once
+// the first has stopped.
 func TestNameMoves_Long(t *testing.T) {
 	t.Parallel()
 	o := testserver.ZooKeeperOptions{Own: true}
@@ -59,7 +60,7 @@ func TestNameMoves_Long(t *testing.T) {
 	must(t, err)
 
 	addr.Store(new(liar(t, func() []byte { return frame(nil) }, nil))) // it accepts connections, but no session
-	time.Sleep(dialer.LookupInterval + probeTimeout)
+	time.Sleep(dialer.LookupInterval + dialer.LeaveAfter + probeTimeout)
 	must(t, h.Confirm(t.Context()))
 
 	same := proxyTo(t, z)
@@ -69,6 +70,9 @@ func TestNameMoves_Long(t *testing.T) {
 	})
 
 	addr.Store(new(separate.Addrs()[0]))
+	time.Sleep(dialer.LookupInterval + dialer.LeaveAfter + probeTimeout)
+	must(t, h.Confirm(t.Context()))
+	must(t, z.Kill())
 	within(t, time.Minute, "the lock is lost", func() bool { return h.Err() != nil })
 	_, err = l.Acquire(expect.Context(t), "n", lock.MaxWait(time.Minute))
 	must(t, err)

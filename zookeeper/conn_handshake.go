@@ -18,6 +18,7 @@ type sessionInfo struct {
 	timeout  time.Duration
 	id       int64
 	password string
+	origin   origin // of a new session
 	err      error
 }
 
@@ -30,7 +31,8 @@ func (g sessionInfo) request() []byte {
 	return packet{}.int(0).long(0).int(int32(g.timeout.Milliseconds())).long(g.id).text(g.password).flag(false).frame()
 }
 
-// handshake resumes the session on a new connection, or requests a new session.
+// handshake resumes the session on a new connection, or requests a new session. It ends the
+// client if the ensemble has ended the session.
 func (c *client) handshake(conn net.Conn, server endpoint, limit time.Duration) (*serverConn, error) {
 	c.mu.Lock()
 	id, password, timeout := c.id, c.password, c.timeout
@@ -38,13 +40,7 @@ func (c *client) handshake(conn net.Conn, server endpoint, limit time.Duration) 
 	hello := sessionInfo{timeout: timeout, id: id, password: password}
 	since := driver.Now()
 	got := make(chan sessionInfo, 1)
-	c.st.bg.Go(func() {
-		if _, err := conn.Write(append(hello.request(), c.st.o.credentials()...)); err != nil {
-			got <- sessionInfo{err: err}
-			return
-		}
-		got <- readSessionInfo(conn)
-	})
+	c.st.bg.Go(func() { got <- c.st.o.greet(conn, hello) })
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	var g sessionInfo
@@ -64,19 +60,21 @@ func (c *client) handshake(conn net.Conn, server endpoint, limit time.Duration) 
 	var err error
 	switch {
 	case id == 0 && g.id != 0 && g.timeout > 0:
-		if !c.setSession(g, since) {
+		if err := c.setSession(server, g, since); err != nil {
 			got <- g
 			c.st.abandonHandshake(conn, id, got)
-			return nil, errClosed
+			return nil, err
 		}
 	case id != 0 && g.id == 0:
-		err = zk.ErrSessionExpired
+		conn.Close()
+		return nil, c.checkExpiry(server, limit)
 	case id == 0 && g.id == 0:
 		err = errExpiredAtOnce
 	case g.id != id || id == 0:
 		err = errProtocol
 	case g.timeout < timeout:
 		err = errSessionShortened
+		c.finish(err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -85,17 +83,86 @@ func (c *client) handshake(conn net.Conn, server endpoint, limit time.Duration) 
 	return newServerConn(c, conn, server, since, g), nil
 }
 
-// setSession records the new session of a handshake. It returns false if the client was closed
-// meanwhile.
-func (c *client) setSession(g sessionInfo, since driver.Instant) bool {
+// checkExpiry ends the client if server, which does not know the session, is a member of the ensemble.
+// It returns why the session cannot be resumed there.
+func (c *client) checkExpiry(server endpoint, limit time.Duration) error {
+	o, err := c.st.identify(c.ctx, server, 2*limit+c.st.tlsRTT.Peak())
+	if err != nil {
+		return err
+	}
+	if err := c.st.admit(c.ctx, server, o); err != nil {
+		return err
+	}
+	c.finish(zk.ErrSessionExpired)
+	return zk.ErrSessionExpired
+}
+
+// setSession records the new session of a handshake, unless the server is no member of the ensemble
+// or the client was closed meanwhile.
+func (c *client) setSession(server endpoint, g sessionInfo, since driver.Instant) error {
+	if err := c.st.admit(c.ctx, server, g.origin); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
-		return false
+		return errClosed
 	}
-	c.id, c.password, c.timeout, c.since = g.id, g.password, g.timeout, since
-	return true
+	c.id, c.password, c.timeout, c.since, c.creator = g.id, g.password, g.timeout, since, server
+	c.st.ensemble.clients.Store(c, nil)
+	return nil
 }
+
+// greet asks for the session hello and logs in. For a new session it also reads the server's origin,
+// in the same round trip. A server that resumes a session has shown that it is a member.
+func (o *Options) greet(conn net.Conn, hello sessionInfo) sessionInfo {
+	out := append(hello.request(), o.credentials()...)
+	if hello.id == 0 {
+		out = append(out, packet{}.int(xidOrigin, opExists).text(o.Prefix).flag(false).frame()...)
+	}
+	if _, err := conn.Write(out); err != nil {
+		return sessionInfo{err: err}
+	}
+	g := readSessionInfo(conn)
+	if g.err == nil && hello.id == 0 && g.id != 0 {
+		g.origin, g.err = readOrigin(conn, g.id)
+	}
+	return g
+}
+
+func readOrigin(conn net.Conn, session int64) (origin, error) {
+	for {
+		a, err := readFrame(conn)
+		if err != nil {
+			return origin{}, err
+		}
+		xid := a.int()
+		if xid == xidAuth {
+			continue
+		}
+		a.long() // the last transaction that the server knows
+		err = codeError(a.int())
+		var prefix stat
+		if err == nil {
+			prefix.created, prefix.changed, prefix.ctime = a.long(), a.long(), a.long()
+		}
+		o := origin{identity: identityOf(prefix, err), process: processOf(session)}
+		switch {
+		case a.bad || xid != xidOrigin:
+			return origin{}, errProtocol
+		case errors.Is(err, zk.ErrSessionExpired):
+			return origin{}, errExpiredAtOnce
+		case o.identity == "":
+			return origin{}, err
+		case o.identity == hiddenPrefix:
+			o.denial = err
+		}
+		return o, nil
+	}
+}
+
+// processOf returns the origin.process of a session.
+func processOf(session int64) int64 { return session >> 16 }
 
 func readSessionInfo(conn net.Conn) (g sessionInfo) {
 	a, err := readFrame(conn)

@@ -53,7 +53,10 @@ func TestRequestNumbersContinueAfterAReconnect(t *testing.T) {
 func TestUnansweredPrefixCheckIsNoRefusal(t *testing.T) {
 	t.Parallel()
 	addr := liar(t, func() []byte { return proper }, func(xid, op int32) []byte {
-		const noAuth = -102
+		const noNode, noAuth = -101, -102
+		if xid == xidOrigin {
+			return frame(ints(xid, 0, 1, noNode))
+		}
 		return map[int32][]byte{opCreate2: frame(ints(xid, 0, 1, noAuth)), opExists: frame(nil)}[op]
 	})
 	if _, err := lock.Open(t.Context(), "zookeeper://"+addr+"?tick=200ms"); !errors.Is(err, lock.ErrUnavailable) {

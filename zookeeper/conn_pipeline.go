@@ -35,6 +35,9 @@ type serverConn struct {
 	pinged   driver.Instant        // when the oldest unanswered ping was sent; zero if there is none
 	answered bool                  // whether any request was answered
 	watches  map[string][]*watcher // by path
+
+	lastRead  driver.Instant // when the server last sent something
+	recovered chan struct{}  // see stalled; nil if nobody waits
 }
 
 // call is a request, and then its answer.
@@ -54,7 +57,7 @@ type call struct {
 }
 
 func newServerConn(c *client, conn net.Conn, server endpoint, since driver.Instant, g sessionInfo) *serverConn {
-	l := &serverConn{c: c, conn: conn, server: server, since: since, wake: make(chan struct{}, 1), watches: make(map[string][]*watcher)}
+	l := &serverConn{c: c, conn: conn, server: server, since: since, lastRead: since, wake: make(chan struct{}, 1), watches: make(map[string][]*watcher)}
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
 	context.AfterFunc(l.ctx, func() { l.fail(errClosed) })
 	l.zk = l.startLibrary(g)
@@ -83,7 +86,7 @@ func (l *serverConn) fail(err error) {
 	}
 	for _, ns := range watches {
 		for _, n := range ns {
-			close(n.fired)
+			n.fire()
 		}
 	}
 }
@@ -219,6 +222,7 @@ func (l *serverConn) dispatch(a *decoder) ([]byte, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.recordRead()
 	switch {
 	case xid == xidEvent:
 		a.int() // what happened
@@ -228,7 +232,7 @@ func (l *serverConn) dispatch(a *decoder) ([]byte, error) {
 			return nil, errProtocol
 		}
 		for _, n := range l.watches[path] {
-			close(n.fired)
+			n.fire()
 		}
 		delete(l.watches, path)
 		return nil, nil
@@ -252,6 +256,9 @@ func (l *serverConn) dispatch(a *decoder) ([]byte, error) {
 			reply.skipString()
 			c.created = reply.long()
 		}
+	}
+	if err := codeError(failure); errors.Is(err, zk.ErrSessionMoved) { // a handshake that timed out has arrived after all
+		return nil, err
 	}
 	l.calls = l.calls[1:]
 	l.answered = true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
 	"time"
 )
 
@@ -53,11 +54,26 @@ func (p *probe) call(op int32, body packet) (*decoder, error) {
 	return a, codeError(code)
 }
 
-// acceptsSessions reports whether a server can serve. It does not move a session there.
-func (st *store) acceptsSessions(ctx context.Context, e endpoint, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, min(2*limit, requestTimeout))
+// identify reads a server's origin in a session of its own.
+func (st *store) identify(ctx context.Context, e endpoint, limit time.Duration) (origin, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return answered(st.probeSession(ctx, e, func(sessionInfo, string) error { return nil }))
+	p, err := st.newProbe(ctx, e)
+	if err != nil {
+		return origin{}, err
+	}
+	defer p.close()
+	g := st.o.greet(p.conn, sessionInfo{timeout: requestTimeout})
+	switch {
+	case g.err != nil && ctx.Err() != nil:
+		return origin{}, os.ErrDeadlineExceeded
+	case g.err != nil:
+		return origin{}, explainClose(g.err)
+	case g.id == 0:
+		return origin{}, errExpiredAtOnce
+	}
+	_, _ = p.call(opClose, nil) // otherwise it expires
+	return g.origin, nil
 }
 
 // Parts of the reply to srvr from a server without a quorum.

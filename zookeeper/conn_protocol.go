@@ -35,6 +35,8 @@ const (
 	xidEvent = -1
 	xidPing  = -2
 	xidAuth  = -4
+
+	xidOrigin = 1<<31 - 1 // see greet
 )
 
 // statSize is the length of a node's stat.

@@ -35,7 +35,7 @@ func ints(ns ...int32) (p []byte) {
 }
 
 // liar is a server that first sends greet on each connection, and then answers each
-// request with the result of answer for its number and operation. If answer is nil, it
+// request with the result of answer for its number and operation. If that is nil, it
 // reports that a node was created.
 func liar(t *testing.T, greet func() []byte, answer func(xid, op int32) []byte) (addr string) {
 	t.Helper()
@@ -59,8 +59,8 @@ func liar(t *testing.T, greet func() []byte, answer func(xid, op int32) []byte) 
 				reply = greet()
 			} else {
 				xid, op := int32(binary.BigEndian.Uint32(body)), int32(binary.BigEndian.Uint32(body[4:]))
-				if xid < 0 {
-					continue // a ping
+				if xid < 0 || answer == nil {
+					continue // a ping, or a server that only greets
 				}
 				if reply = answer(xid, op); reply == nil {
 					body := packet{}.text("/interlock")
@@ -170,9 +170,8 @@ func TestServerTalksNonsense(t *testing.T) {
 			name, answer := name, c.answer
 			if late {
 				name += ", later"
-				var creates atomic.Int32 // the first is that of the prefix
 				answer = func(xid, op int32) []byte {
-					if op != opMulti && (op != opCreate2 || creates.Add(1) == 1) {
+					if op != opMulti && op != opCreate2 {
 						return nil
 					}
 					return c.answer(xid, op)

@@ -52,6 +52,7 @@ var (
 	errRejected         = errors.New("the server closed the connection during the handshake")
 	errAuthRequired     = fmt.Errorf("%w: the server requires authentication (sessionRequireClientSASLAuth or enforce.auth.enabled), and SASL is not supported: list digest in enforce.auth.schemes instead, and give a user and password", driver.ErrUnsupported)
 	errBroken           = errors.New("connection lost before the reply")
+	errStalled          = errors.New("the server has stopped answering")
 	errTimeout          = fmt.Errorf("request timed out after %v", requestTimeout)
 	errSessionShortened = errors.New("session timeout was reduced: the servers' maxSessionTimeout has changed")
 )

@@ -44,7 +44,7 @@ func (s *session) raise(ctx context.Context, r record, millis int64) error {
 		return err
 	}
 	if r.parent.created == 0 {
-		if err := s.makePath(ctx, s.st.o.Prefix, s.st.o.ownACL()); err != nil {
+		if err := s.makePrefix(ctx); err != nil {
 			return err
 		}
 		if err := s.makePath(ctx, s.st.records(), s.nodeACL(ctx)); err != nil {

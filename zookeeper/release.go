@@ -32,7 +32,7 @@ func (p *claimState) free(ctx context.Context) (driver.State, error) {
 	again := p.inDoubt
 	if again && p.node == "" && !p.s.gone() {
 		if err := p.find(ctx); err != nil {
-			p.s.pool.Retire(p.s) // the node ends with the session
+			p.retireLater()
 			return driver.Unknown, err
 		}
 	}
@@ -57,8 +57,17 @@ func (p *claimState) free(ctx context.Context) (driver.State, error) {
 		}
 		p.inDoubt, again = true, true
 	}
-	p.s.pool.Retire(p.s)
+	p.retireLater()
 	return driver.Unknown, classifyError(err, p.node)
+}
+
+// retireLater retires the session unless the claim has left it within a TTL, so that new locks do
+// not keep its node alive for ever. Retiring it at once would cost a new connection for each caller
+// that gives up.
+func (p *claimState) retireLater() {
+	if p.retirement == nil {
+		p.retirement = time.AfterFunc(p.s.ttl, func() { p.s.pool.Retire(p.s) })
+	}
 }
 
 // By default the servers remove only 10,000 empty containers a minute, so a session deletes

@@ -88,7 +88,7 @@ func (s *session) keepAliveLoop() {
 			return
 		case <-heartbeat.C:
 			if last != nil && s.pool.Live(s) > 0 {
-				s.st.bg.Go(func() { _, _ = s.stat(s.ctx, s.st.o.Prefix) })
+				s.st.bg.Go(func() { _ = s.readPrefix(s.ctx) })
 			}
 			continue
 		case <-tick.C:

@@ -15,12 +15,22 @@ import (
 // leader.
 type trust struct {
 	from  driver.Instant
-	lag   time.Duration // two ticks
-	heard []heard       // requests that are not old enough yet, in the order in which they were sent
+	conn  driver.Instant // when the connection of heard began
+	lag   time.Duration  // two ticks
+	heard []heard        // requests that are not old enough yet, in the order in which they were sent
 }
 
 // heard is an answered request.
 type heard struct{ sent, answered driver.Instant }
+
+// useConn reports whether answers count on the connection that began at since: only the latest does.
+// The server of an earlier one may be cut off, and still answer reads during the next handshake.
+func (t *trust) useConn(since driver.Instant) bool {
+	if t.conn.IsZero() || since.Sub(t.conn) > 0 {
+		t.conn, t.heard = since, nil
+	}
+	return since == t.conn
+}
 
 // greeted records a transaction on a connection that began at since.
 func (t *trust) greeted(since driver.Instant) {

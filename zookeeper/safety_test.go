@@ -265,7 +265,7 @@ func TestLookedForBehindATransaction(t *testing.T) {
 	p.leave()
 }
 
-// A session with a release that may not have arrived takes no new locks, and
+// A session with a release that may not have arrived takes no new locks after a TTL, and
 // ends with its last one.
 func TestUnconfirmedReleaseRetiresTheSession(t *testing.T) {
 	t.Parallel()
@@ -279,6 +279,11 @@ func TestUnconfirmedReleaseRetiresTheSession(t *testing.T) {
 	if err := stuck.Free(done); !errors.Is(err, driver.ErrUnavailable) {
 		t.Fatalf("a release that could not be sent: %v", err)
 	}
+	if sessionOf(t, st, ttl) != stateOf(other).s {
+		t.Error("a caller that gave up has cost a new session")
+	}
+	stateOf(stuck).retirement.Reset(0)
+	within(t, waitLimit, "the session is retired", func() bool { return sessionOf(t, st, ttl) != stateOf(other).s })
 	third := taken(t, st, "third")
 	if stateOf(third).s == stateOf(other).s {
 		t.Error("a new lock is in the session whose release is not confirmed: the node could live for ever")

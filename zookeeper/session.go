@@ -57,6 +57,9 @@ func (s *session) age() time.Duration { return driver.Now().Sub(s.confirmed()) }
 func (s *session) recordReply(sent driver.Instant, l *serverConn, quorum bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.trust.useConn(l.since) {
+		return
+	}
 	s.trust.answered(sent, driver.Now(), quorum)
 	if quorum {
 		s.trust.greeted(l.since)
@@ -109,7 +112,7 @@ func (st *store) connect(ctx context.Context, ttl, minWait time.Duration) (*sess
 	if _, err := c.awaitConn(patient, false); err != nil && !errors.Is(c.err(), zk.ErrSessionExpired) {
 		if patient.Err() == nil {
 			st.drop(c)
-			return nil, classifyError(err, "")
+			return nil, classifyError(err, st.o.Prefix)
 		}
 		st.mu.Lock()
 		c, st.pendingSession = st.pendingSession, c
@@ -138,6 +141,10 @@ func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration)
 		st.end(s)
 		return nil, fmt.Errorf("%w: the servers granted a session timeout of %v for TTL %v: the TTL must be between their minSessionTimeout and maxSessionTimeout", driver.ErrUnsupported, s.ttl, ttl)
 	}
+	st.ensemble.pin.UseTTL(ttl)
+	if st.ensemble.pin.ID() == noPrefix && !st.readOnly { // any empty ensemble would pass for this one
+		_ = s.makePrefix(ctx) // a request that needs the prefix tries again
+	}
 	s.pool = pool
 	st.lastTTL.Store(int64(ttl))
 	st.bg.Go(s.keepAliveLoop)
@@ -153,14 +160,14 @@ func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	l, err := s.awaitConn(ctx, false)
-	if err == nil && l.since.Sub(s.confirmed()) > 0 {
-		err = s.barrier(ctx) // proves that the session existed when the connection began
+	if err == nil && (l.since.Sub(s.confirmed()) > 0 || !idle && s.age() >= s.ttl*2/3) {
+		err = s.barrier(ctx) // proves that the session existed when the connection or a stall began
 	}
 	if s.err() != nil {
 		return false, nil
 	}
 	if err != nil {
-		return false, classifyError(err, "")
+		return false, classifyError(err, st.o.Prefix)
 	}
 	// A new session is quicker than waiting until this one is confirmed.
 	age := s.age()

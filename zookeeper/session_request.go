@@ -33,12 +33,17 @@ func (r request[T]) begin(ctx context.Context, s *session, n *watcher) (*pending
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
+	return r.send(l, n), nil
+}
+
+// send is begin on a particular connection.
+func (r request[T]) send(l *serverConn, n *watcher) *pending[T] {
 	p := &pending[T]{l: l}
 	p.call = l.send(n, func(c *zk.Conn) (err error) {
 		p.value, err = r(c)
 		return err
 	})
-	return p, nil
+	return p
 }
 
 // await waits for the answer. If it fails without one (see answered), the request may
@@ -97,7 +102,9 @@ func readAll[T any](ctx context.Context, s *session, paths []string, read func(s
 // onOneConn calls do, which makes several reads, and fails if the connection changed
 // meanwhile: another server may lag, and not know an existing node.
 func (s *session) onOneConn(ctx context.Context, do func() error) error {
-	l, err := s.awaitConn(ctx, false)
+	connecting, cancel := context.WithTimeout(ctx, requestTimeout)
+	l, err := s.awaitConn(connecting, false)
+	cancel()
 	if err != nil {
 		return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
@@ -114,7 +121,7 @@ func statOf(s *zk.Stat) stat {
 	if s == nil {
 		return stat{}
 	}
-	return stat{created: s.Czxid, changed: s.Mzxid, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner, children: s.NumChildren, childrenChanged: s.Pzxid}
+	return stat{created: s.Czxid, changed: s.Mzxid, ctime: s.Ctime, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner, children: s.NumChildren, childrenChanged: s.Pzxid}
 }
 
 // node is a node's content and stat.
@@ -235,6 +242,7 @@ func transaction(ops ...op) request[[]result] {
 // stat has the fields of a node's stat that matter here.
 type stat struct {
 	created  int64 // the transaction that created it: its czxid
+	ctime    int64 // when that was, like mtime
 	changed  int64 // the transaction that last wrote it: its mzxid
 	mtime    int64 // when that was, in milliseconds since 1970 by the leader's clock
 	version  int32 // the number of writes

@@ -204,8 +204,8 @@ func TestDataWiped(t *testing.T) {
 	select {
 	case err := <-waiter:
 		must(t, err)
-	case <-time.After(20 * time.Second):
-		t.Fatal("waited 20 s for the waiter")
+	case <-time.After(ttl + waitLimit):
+		t.Fatal("the waiter has not followed the empty server")
 	}
 	again, err := l.Acquire(ctx, "n", lock.TTL(ttl))
 	must(t, err)

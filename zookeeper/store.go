@@ -22,6 +22,8 @@ type store struct {
 	servers        []string     // host:port, as configured, in random order
 	preferred      atomic.Value // the last endpoint that accepted a session
 	dialer         *dialer.Dialer
+	ensemble       ensemble
+	readOnly       bool // it was opened to inspect
 	survives       driver.Faults
 	acl            aclCache
 	minTTL, maxTTL time.Duration // bounds of a session's timeout
@@ -49,7 +51,7 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	st := &store{o: o}
+	st := &store{o: o, readOnly: checkup.IsReadOnly(ctx)}
 	for _, i := range rand.Perm(len(servers)) {
 		if _, _, err := net.SplitHostPort(servers[i]); err == nil {
 			st.servers = append(st.servers, servers[i])
@@ -69,25 +71,18 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 }
 
 // discover creates the prefix's node, and finds the bounds of a session's timeout: the servers
-// cut each requested timeout to these. It has one session at a time, because a server
+// cut each requested timeout to these. It has one session at a time on a server, which
 // accepts only 60 connections from a host by default.
 func (st *store) discover(ctx context.Context) error {
 	if err := st.dialer.Await(ctx, st.servers, time.Second); err != nil {
 		return classifyError(err, "")
 	}
-	longest, err := st.connect(ctx, maxTTL, probeTimeout)
+	longest, err := st.joinEnsemble(ctx)
 	if err != nil {
-		return st.diagnose(ctx, err)
-	}
-	st.maxTTL = longest.ttl
-	if err = st.checkEnsemble(ctx, longest); err == nil && !checkup.IsReadOnly(ctx) {
-		if err = longest.makePath(ctx, st.o.Prefix, st.o.ownACL()); err == nil {
-			longest.nodeACL(ctx) // saves the first lock a round trip
-		}
-	}
-	if err != nil {
-		st.end(longest)
 		return err
+	}
+	if !st.readOnly {
+		longest.nodeACL(ctx) // saves the first lock a round trip
 	}
 	st.endAndWait(ctx, longest)
 	shortest, err := st.connect(ctx, 50*time.Millisecond, probeTimeout)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -55,12 +56,15 @@ func (p *claimState) watchQueue(ctx context.Context) (left bool, err error) {
 	return false, nil
 }
 
-// watcher reports that a watched node was changed or deleted, or that the watch has ended.
+// watcher reports that a watched node was changed or deleted, or that the watch may have ended.
 type watcher struct {
 	l     *serverConn
 	path  string
 	fired chan struct{} // closed in each of these cases
+	once  sync.Once
 }
+
+func (n *watcher) fire() { n.once.Do(func() { close(n.fired) }) }
 
 // drop cancels a watcher. With the last watcher of a path, the watch is removed
 // at the server.
