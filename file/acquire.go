@@ -180,9 +180,17 @@ func (l *claimState) assignToken(owner string) (err error) {
 	return err
 }
 
-// label writes the holder's record into the file.
+// label writes the holder's record into the file. The record is only information, so a full disk is
+// no error. The file then gets a slot of zeros, which needs no space and shows inspect that it has a holder.
 func (l *claimState) label(owner string) {
-	if text, err := (record{l.token, l.name, owner}).encode(); err == nil {
-		_, _ = l.written.WriteAt(text, 0) // the label is only information: a full disk is no error
+	text, err := record{l.token, l.name, owner}.encode()
+	if err == nil {
+		_, err = l.written.WriteAt(text, 0)
+	}
+	if err == nil {
+		return
+	}
+	if _, ok := latestRecord(l.flocked); !ok {
+		_ = l.written.Truncate(slotSize)
 	}
 }

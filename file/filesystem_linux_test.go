@@ -86,13 +86,8 @@ func smallDisk(t *testing.T) string {
 	return dir
 }
 
-// Once a directory has its counter, a full disk stops neither a known name nor a
-// new one.
-func TestFullDisk(t *testing.T) {
-	dir := smallDisk(t)
-	b := newTestStore(t, dir)
-	expect.Free(t, expect.Take(t, b, "a"))
-	held := expect.Take(t, b, "held")
+func fillDisk(t *testing.T, dir string) {
+	t.Helper()
 	fill, err := os.Create(filepath.Join(dir, "everything"))
 	if err != nil {
 		t.Fatal(err)
@@ -101,6 +96,40 @@ func TestFullDisk(t *testing.T) {
 	for chunk := make([]byte, 4096); err == nil; {
 		_, err = fill.Write(chunk)
 	}
+}
+
+func TestInspect_FindsALockTakenOnAFullDisk(t *testing.T) {
+	dir := smallDisk(t)
+	expect.Free(t, expect.Take(t, newTestStore(t, dir), "first"))
+	l, err := New(t.Context(), Options{Dir: dir})
+	expect.OK(t, err)
+	defer l.Close()
+	fillDisk(t, dir)
+	for name, opts := range map[string][]lock.Option{"exclusive": nil, "shared": {lock.Shared()}, "semaphore": {lock.Slots(2)}} {
+		h, err := l.TryAcquire(t.Context(), name, opts...)
+		expect.OK(t, err)
+		entries, err := lock.Inspect(t.Context(), l, name)
+		if err != nil || len(entries) != 1 || entries[0].Name != name {
+			t.Fatalf("%s: got %v, %v, want one holder", name, entries, err)
+		}
+		if err := lock.Break(t.Context(), l, entries[0]); !errors.Is(err, lock.ErrUnsupported) {
+			t.Errorf("%s: Break: %v, want ErrUnsupported", name, err)
+		}
+		expect.OK(t, h.Release(t.Context()))
+		if entries, err := lock.Inspect(t.Context(), l, name); err != nil || len(entries) > 0 {
+			t.Errorf("%s: after the release: %v, %v", name, entries, err)
+		}
+	}
+}
+
+// Once a directory has its counter, a full disk stops neither a known name nor a
+// new one.
+func TestFullDisk(t *testing.T) {
+	dir := smallDisk(t)
+	b := newTestStore(t, dir)
+	expect.Free(t, expect.Take(t, b, "a"))
+	held := expect.Take(t, b, "held")
+	fillDisk(t, dir)
 	var last int64
 	for range 3 {
 		for _, name := range []string{"a", "new"} {

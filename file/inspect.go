@@ -25,6 +25,9 @@ func (s *store) Inspect(_ context.Context, name string) ([]driver.Entry, error) 
 		if err != nil {
 			return nil, err
 		}
+		if e.ID != "" && e.Name == "" { // it has no record
+			e.Name = name
+		}
 		if e.Name == name {
 			all = append(all, e)
 		}
@@ -83,8 +86,12 @@ func inspect(path string) (driver.Entry, error) {
 		return driver.Entry{}, classifyError(err)
 	}
 	defer f.Close()
+	info, err := f.Stat() // first, or a record that is written meanwhile would seem to be missing
+	if err != nil {
+		return driver.Entry{}, classifyError(err)
+	}
 	r, ok := latestRecord(f)
-	if !ok {
+	if !ok && info.Size() < slotSize { // see label
 		return driver.Entry{}, nil
 	}
 	if free, err := tryFlock(f); err != nil || free {
@@ -92,7 +99,7 @@ func inspect(path string) (driver.Entry, error) {
 		return driver.Entry{}, err
 	}
 	e := driver.Entry{Name: r.name, Owner: r.owner, Token: r.token, Lost: isRevoked(f, r.token), Left: readReleaseMark(f, r.token)}
-	if r.token == 0 { // a reader's
+	if r.token == 0 { // a reader's, or one without a record
 		e.ID = strings.TrimSuffix(filepath.Base(path), ".lock")
 	} else {
 		e.ID = strconv.FormatInt(r.token, 10)
@@ -152,6 +159,9 @@ func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 
 // revoke writes the holder's record into its file a second time.
 func (s *store) revoke(path string, now driver.Entry) error {
+	if now.Name == "" {
+		return fmt.Errorf("%w: the lock was taken on a full disk, and has no record to revoke; stop the process that has %s open", driver.ErrUnsupported, path)
+	}
 	f, err := os.OpenFile(path, os.O_RDWR|noFollow|noBlock, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return driver.ErrTaken
