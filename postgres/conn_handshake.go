@@ -46,8 +46,8 @@ func (s *session) handshake(ctx context.Context) error {
 		s.caps.fencing = driver.FencingDurable
 	}
 	s.caps.verifyLSN = string(row[7]) == "t"
-	s.timeline, s.database = string(row[3]), string(row[4])
-	s.pooled = string(row[2]) != strconv.FormatUint(uint64(s.pg.PID()), 10) // a pooler does not tell the real process id
+	s.pid, s.timeline, s.database = string(row[2]), string(row[3]), string(row[4])
+	s.pooled = s.pid != strconv.FormatUint(uint64(s.pg.PID()), 10) // a pooler does not tell the real process id
 	s.server, s.livenessKey = string(row[5]), newLivenessKey(s.database)
 	s.maxQuota, _ = strconv.Atoi(string(row[6]))
 	return nil

@@ -60,12 +60,12 @@ func (ws *waiters) linger() {
 }
 
 // terminateBackend makes the server end the process of a broken session, whose locks could otherwise
-// outlive it.
-func (s *session) terminateBackend() {
+// outlive it. keys is the SQL array of those locks.
+func (s *session) terminateBackend(keys string) {
 	defer close(s.terminated)
 	retry := backoff.Exponential{Min: 10 * time.Millisecond, Max: time.Second}
 	for !s.ended.Add(s.ttl + time.Second).Reached(driver.Now()) {
-		if n, err := s.st.requestTermination(s); err == nil && n == "0" {
+		if n, err := s.st.requestTermination(s, keys); err == nil && n == "0" {
 			break
 		}
 		select {
@@ -79,18 +79,18 @@ func (s *session) terminateBackend() {
 	s.mu.Unlock()
 }
 
-// requestTermination ends the server's process of a session, and returns how many there were. If no
+// requestTermination ends the server's process of a session, and returns "0" once its locks are free. If no
 // other session is ready it asks on a connection of its own, since a session may be refused.
-func (st *store) requestTermination(dead *session) (n string, err error) {
+func (st *store) requestTermination(dead *session, keys string) (n string, err error) {
 	ctx, cancel := context.WithTimeout(st.life, requestTimeout)
 	defer cancel()
 	livenessKey := strconv.FormatInt(dead.livenessKey, 10)
 	if s := st.pool.ready(dead.ttl); s != nil {
 		defer st.pool.leave(s)
-		return s.value(ctx, terminateByKey, livenessKey)
+		return s.value(ctx, terminateByKey, livenessKey, dead.pid, keys)
 	}
 	err = st.withConn(ctx, func(c *pgconn.PgConn) error {
-		rows, err := query(ctx, c, terminateByKey.sql, livenessKey)
+		rows, err := query(ctx, c, terminateByKey.sql, livenessKey, dead.pid, keys)
 		if err == nil {
 			n = rows[0][0]
 		}

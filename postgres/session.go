@@ -3,6 +3,8 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +28,7 @@ type session struct {
 	caps        capabilities
 	pooled      bool   // a pooler is in between
 	server      string // see serverID
+	pid         string // of the server's process
 	maxQuota    int    // the largest quota that it keeps for longer than quotaMaxAge
 	database    string // the database's oid
 	timeline    string // of the WAL, in hexadecimal
@@ -125,7 +128,7 @@ func (s *session) stop(cause error, locksFreed bool) {
 	if locksFreed {
 		close(s.terminated)
 	} else {
-		s.st.bg.Go(s.terminateBackend)
+		s.st.bg.Go(func() { s.terminateBackend(array(slices.Collect(maps.Keys(locks))...)) })
 	}
 }
 

@@ -65,7 +65,13 @@ var (
 	// terminateByKey ends the session with a certain liveness key, and returns how many there were.
 	// Behind a pooler another client may use its process by now, but then the liveness key is
 	// gone. A standby does not know the locks of its primary, so its answer is never 0.
-	terminateByKey = &statement{"il_end_holder", `SELECT (count(pg_terminate_backend(pid)) + pg_is_in_recovery()::int)::text FROM pg_locks
+	//
+	// A session that ends frees its liveness key first. So those of the locks $3 count too that its
+	// process $2 still has, unless that process has another session's liveness key.
+	terminateByKey = &statement{"il_end_holder", `SELECT (count(pg_terminate_backend(pid)) + pg_is_in_recovery()::int + (
+			SELECT CASE WHEN bool_or(objsubid = 2 AND mode = 'ExclusiveLock') THEN 0
+				ELSE count(*) FILTER (WHERE objsubid = 1 AND (classid::bigint << 32 | objid::bigint) IN (SELECT unnest($3::text::bigint[]))) END
+			FROM pg_locks WHERE locktype = 'advisory' AND pid = $2::int))::text FROM pg_locks
 		WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND objsubid = 2 AND classid::bigint << 31 | objid::bigint = $1::bigint`}
 
 	// lockQuota returns how many locks a session may take before it asks again. All clients
