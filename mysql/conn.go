@@ -27,6 +27,8 @@ const (
 	// maxIdle is how long an unused connection is kept. A firewall may drop it silently, and
 	// the server's name may move.
 	maxIdle = 10 * time.Second
+	// maxReaders is the most calls of withConn at a time.
+	maxReaders = 4
 )
 
 // conn is a connection to a server whose locks are suitable, unless it is read-only.
@@ -74,18 +76,21 @@ func (s *Store) dial(ctx context.Context, progress func()) (*conn, error) {
 }
 
 // dialWritable tries the addresses of the host until one can serve. Otherwise it returns the
-// outcome of the last: an error, or a read-only connection.
+// login's verdict, or the outcome of the last: an error, or a read-only connection.
 func (s *Store) dialWritable(ctx context.Context, progress func()) (*conn, error) {
-	for tried := 1; ; tried++ {
+	failed := login{name: s.config.Addr}
+	for {
 		c := new(conn)
 		err := c.open(ctx, s.config.Clone(), progress)
-		if c.raw != nil && (c.readOnly || err != nil && !isSetupMistake(err) && !errors.Is(err, driver.ErrUnsupported)) {
+		if c.raw != nil && (c.readOnly || err != nil && !errors.Is(err, driver.ErrUnsupported)) {
 			dialer.Avoid(c.raw.Conn)
-			host, _, _ := net.SplitHostPort(s.config.Addr)
-			if addrs, _ := s.dialer.Lookup(ctx, host); tried < len(addrs) {
+			failed.add(c.raw.Conn, err)
+			addrs := s.dialer.Addrs(s.config.Addr)
+			if len(failed.attempts) < len(addrs) {
 				c.close()
 				continue
 			}
+			err = cmp.Or(failed.verdict(addrs), err)
 		}
 		if err != nil {
 			c.close()
@@ -170,6 +175,12 @@ func (s *Store) getConn(ctx context.Context, progress func()) (*conn, error) {
 // the spare. So the connection that Open has made also serves the first call. The caller
 // classifies the error.
 func (s *Store) withConn(ctx context.Context, use func(*conn) error) error {
+	select {
+	case s.readers <- struct{}{}:
+		defer func() { <-s.readers }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	c, err := s.getConn(ctx, func() {})
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ var (
 )
 
 // classifyError marks an error as permanent or temporary.
-func classifyError(err error) error { return errclass.Classify(err, isPermanent) }
+func classifyError(err error) error { return errclass.Classify(errclass.MySQLLogin(err), isPermanent) }
 
 // isPermanent reports whether an error lasts until the client's configuration or rights change.
 func isPermanent(err error) bool {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -49,7 +50,7 @@ func (s *Store) Inspect(ctx context.Context, name string) (entries []driver.Entr
 		}
 		return nil
 	})
-	return entries, classifyError(err)
+	return entries, errclass.Doubt(s.dialer, classifyError(err))
 }
 
 // holdersOf returns the id of the connection that has each named lock, or 0.

@@ -2,14 +2,12 @@ package mysql
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	client "github.com/go-sql-driver/mysql"
-
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 const (
@@ -85,12 +83,12 @@ func (s *session) verifyLoop(ctx context.Context, store *Store) {
 		}
 		last = driver.Now()
 		known, err := store.knowsSession(ctx, s.mark)
-		switch _, refused := errors.AsType[*client.MySQLError](err); {
+		switch {
 		case known:
 			if confirmed = moved; moved {
 				s.retire() // the server has a new address, and the old one may go
 			}
-		case err == nil, refused && moved && !confirmed: // a server that refuses us may serve others
+		case err == nil, errclass.MySQLNumber(err) != 0 && moved && !confirmed: // a server that refuses us may serve others
 			s.end(errMoved)
 		}
 	}

@@ -22,13 +22,14 @@ import (
 
 // Store keeps locks in one server. Its methods may be called concurrently.
 type Store struct {
-	config *client.Config
-	dialer *dialer.Dialer
-	prefix string
-	slots  slot.Numbered
-	spare  atomic.Pointer[conn] // see withConn
-	life   context.Context      // ends with Close
-	stop   context.CancelFunc
+	config  *client.Config
+	dialer  *dialer.Dialer
+	prefix  string
+	slots   slot.Numbered
+	spare   atomic.Pointer[conn] // see withConn
+	readers chan struct{}        // a semaphore for withConn
+	life    context.Context      // ends with Close
+	stop    context.CancelFunc
 
 	mu       sync.Mutex
 	sessions map[time.Duration]*session // those that take new locks, by their timeout
@@ -41,7 +42,7 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 	if config.DialFunc == nil && !slices.Contains([]string{"", "tcp", "tcp4", "tcp6", "unix"}, config.Net) {
 		return nil, fmt.Errorf("%w: network %q requires Config.DialFunc; RegisterDialContext is not supported", lock.ErrInvalid, config.Net)
 	}
-	s := &Store{config: lockConfig(config), prefix: o.Prefix, sessions: make(map[time.Duration]*session)}
+	s := &Store{config: lockConfig(config), prefix: o.Prefix, readers: make(chan struct{}, maxReaders), sessions: make(map[time.Duration]*session)}
 	s.dialer = attachDialer(s.config, nil) // verifyLoop decides when a session ends
 	s.life, s.stop = context.WithCancel(context.Background())
 	err := s.withConn(ctx, func(c *conn) error {
@@ -71,6 +72,7 @@ func (s *Store) Traits() driver.Traits {
 
 // Do implements [driver.Store]. All requests for a session are one statement.
 func (s *Store) Do(ctx context.Context, claims []*driver.Claim) {
+	defer errclass.DoubtClaims(s.dialer, claims)
 	if s.slots.Do(ctx, s, claims) {
 		return
 	}

@@ -1,11 +1,13 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
 	"maps"
 	"net"
+	"time"
 
 	client "github.com/go-sql-driver/mysql"
 
@@ -37,7 +39,7 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	}
 	d := attachDialer(config, nil)
 	return leasetable.Open(ctx, leasetable.Source{
-		Size: tableConns, Close: d.Close, Permanent: isPermanent,
+		Size: tableConns, Dialer: d, Close: d.Close, Permanent: isPermanent,
 		Connect:   func(ctx context.Context) (leasetable.Conn, error) { return connectTable(ctx, d, config) },
 		OpenError: func(err error) error { return errclass.Classify(err, isSetupMistake) },
 	}, leasetable.MySQL, o)
@@ -50,32 +52,47 @@ func connectTable(ctx context.Context, d *dialer.Dialer, config *client.Config) 
 	defer cancel()
 	var addrs []string
 	if host, _, err := net.SplitHostPort(config.Addr); err == nil && config.Net != "unix" {
-		if addrs, err = d.Lookup(ctx, host); err != nil {
+		if _, err = d.Lookup(ctx, host); err != nil {
 			return nil, fmt.Errorf("resolving the host: %w", err)
 		}
+		addrs = d.Addrs(config.Addr)
 	}
-	for range len(addrs) - 1 {
-		if c, ok := connectIfWritable(ctx, config); ok {
+	if len(addrs) < 2 {
+		return loginForTable(ctx, config)
+	}
+	failed := login{name: config.Addr}
+	for left := len(addrs) - 1; ; left-- {
+		timeout := leasetable.AddressTimeout
+		if left == 0 {
+			timeout = connectTimeout
+		}
+		c, readOnly, err := loginAndCheck(ctx, config, timeout)
+		if err == nil && !readOnly {
 			return c, nil
 		}
+		dialer.Avoid(c.Net)
+		failed.add(c.Net, err)
+		outcome := cmp.Or(failed.verdict(addrs), err)
+		if err == nil && (left > 0 || outcome != nil) {
+			c.Release(true)
+		}
+		if left == 0 {
+			return c, outcome
+		}
 	}
-	return loginForTable(ctx, config)
 }
 
-// connectIfWritable puts the address last if it fails.
-func connectIfWritable(ctx context.Context, config *client.Config) (leasetable.SQLConn, bool) {
-	ctx, cancel := context.WithTimeout(ctx, leasetable.AddressTimeout)
+// loginAndCheck is loginForTable, and also reports whether the server is read-only.
+func loginAndCheck(ctx context.Context, config *client.Config, timeout time.Duration) (c leasetable.SQLConn, readOnly bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c, err := loginForTable(ctx, config)
-	if err == nil {
-		var readOnly bool
-		if c.Conn.QueryRowContext(ctx, "SELECT "+leasetable.MySQLReadOnly).Scan(&readOnly) == nil && !readOnly {
-			return c, true
-		}
+	if c, err = loginForTable(ctx, config); err != nil {
+		return c, false, err
+	}
+	if err = c.Conn.QueryRowContext(ctx, "SELECT "+leasetable.MySQLReadOnly).Scan(&readOnly); err != nil {
 		c.Release(true)
 	}
-	dialer.Avoid(c.Net)
-	return c, false
+	return c, readOnly, err
 }
 
 // loginForTable makes one connection. After an error only its field Net may be set.

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // requestTimeout limits connecting to an address if connect_timeout is not set.
@@ -108,7 +109,8 @@ func (st *store) dial(ctx context.Context, d dialOptions) (*pgconn.PgConn, error
 			return pg, nil
 		}
 	}
-	return st.dialOnce(ctx, d)
+	pg, err := st.dialOnce(ctx, d)
+	return pg, errclass.PostgresLogin(err, errAddrSkipped)
 }
 
 func (st *store) dialOnce(ctx context.Context, d dialOptions) (*pgconn.PgConn, error) {
@@ -245,10 +247,10 @@ func queryRow(ctx context.Context, pg *pgconn.PgConn, sql string) ([][]byte, err
 func (st *store) withConn(ctx context.Context, do func(*pgconn.PgConn) error) error {
 	c, err := st.dial(ctx, dialOptions{ttl: time.Minute})
 	if err != nil {
-		return classifyConnectError(ctx, err)
+		return st.doubt(classifyConnectError(ctx, err))
 	}
 	defer c.Close(context.WithoutCancel(ctx)) //nolint:errcheck // it only asked
-	return classifyError(do(c))
+	return st.doubt(classifyError(do(c)))
 }
 
 func query(ctx context.Context, c *pgconn.PgConn, sql string, params ...string) (rows [][]string, err error) {

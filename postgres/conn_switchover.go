@@ -96,7 +96,27 @@ func (st *store) probe() {
 		st.pool.measureRoom(st.life, conn, slices.ContainsFunc(sessions, func(s *session) bool { return s.pooled }))
 		closeConn(conn)
 	} else if isOutOfConnections(err) || errclass.PermanentInPostgres(err) {
-		stopUnlessOn("", slices.DeleteFunc(sessions, func(s *session) bool { return !dialer.Moved(s.conn.Conn) }))
+		st.stopIfMoved(sessions)
+	}
+}
+
+// stopIfMoved ends the sessions whose address has left its name. If the last lookup was the first
+// without that address, it waits for the dialer's decision.
+func (st *store) stopIfMoved(sessions []*session) {
+	ctx, cancel := context.WithTimeout(st.life, 2*dialer.LeaveAfter)
+	defer cancel()
+	for ticks := time.Tick(dialer.LeaveAfter / 20); len(sessions) > 0; {
+		for _, s := range sessions {
+			if dialer.Moved(s.conn.Conn) {
+				s.stop(errMoved, false)
+			}
+		}
+		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s.err() != nil || !dialer.Absent(s.conn.Conn) })
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 

@@ -40,7 +40,7 @@ type lockRow struct {
 func (st *store) queryLocks(ctx context.Context, sql string, params ...string) ([]lockRow, error) {
 	rows, err := st.read(ctx, sql, params...)
 	if err != nil {
-		return nil, err
+		return nil, st.doubt(err)
 	}
 	var all []lockRow
 	labels := make(map[string][]int64) // by process

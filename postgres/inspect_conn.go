@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,14 +16,18 @@ const (
 	maxReadPause = 3 * time.Second
 	// maxReaderAge limits how long they go on reading a server that is no longer the primary.
 	maxReaderAge = 10 * time.Second
+	// maxReaders is the most connections for reads at a time.
+	maxReaders = 4
 )
 
-// reader has the connection of a caller that polls pg_locks, such as leader.Watch. A login costs
+// reader has the connections of callers that poll pg_locks, such as leader.Watch. A login costs
 // the server a process, and PgBouncer's only thread about 10 ms. A single read keeps none.
 type reader struct {
+	turns chan struct{} // a semaphore of maxReaders
+
 	mu       sync.Mutex
 	lastRead driver.Instant
-	idle     *readerConn
+	idle     []*readerConn
 }
 
 type readerConn struct {
@@ -32,6 +37,12 @@ type readerConn struct {
 
 // read runs a query that changes nothing, on a connection that holds no locks.
 func (st *store) read(ctx context.Context, sql string, params ...string) ([][]string, error) {
+	select {
+	case st.reader.turns <- struct{}{}:
+		defer func() { <-st.reader.turns }()
+	case <-ctx.Done():
+		return nil, classifyError(ctx.Err())
+	}
 	c, polls := st.reader.take()
 	if c != nil {
 		rows, err := st.readOn(ctx, c, polls, sql, params)
@@ -66,33 +77,33 @@ func (st *store) readOn(ctx context.Context, c *readerConn, keep bool, sql strin
 	return rows, nil
 }
 
-// take returns the idle connection, if there is one, and whether the last read was recent.
+// take returns an idle connection, if there is one, and whether the last read was recent.
 func (r *reader) take() (c *readerConn, polls bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := driver.Now()
-	c, polls = r.idle, !r.lastRead.IsZero() && now.Sub(r.lastRead) < maxReadPause
-	r.idle, r.lastRead = nil, now
+	polls = !r.lastRead.IsZero() && now.Sub(r.lastRead) < maxReadPause
+	r.lastRead = now
+	if last := len(r.idle) - 1; last >= 0 {
+		c, r.idle = r.idle[last], r.idle[:last]
+	}
 	return c, polls
 }
 
 func (r *reader) put(c *readerConn) {
 	r.mu.Lock()
-	c, r.idle = r.idle, c
-	r.mu.Unlock()
-	if c != nil {
-		_ = c.Close(context.Background()) // it only asked
-	}
+	defer r.mu.Unlock()
+	r.idle = append(r.idle, c)
 }
 
 func (r *reader) closeIfIdle(c *readerConn) {
 	r.mu.Lock()
-	idle := r.idle == c
-	if idle {
-		r.idle = nil
+	i := slices.Index(r.idle, c)
+	if i >= 0 {
+		r.idle = slices.Delete(r.idle, i, i+1)
 	}
 	r.mu.Unlock()
-	if idle {
+	if i >= 0 {
 		_ = c.Close(context.Background()) // it only asked
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
@@ -50,6 +51,7 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	}
 	st.waiters = waiters{active: make(map[request]*waiter), rounds: make(map[roundKey]*round)}
 	st.standby.st = st
+	st.reader.turns = make(chan struct{}, maxReaders)
 	s, err := st.connect(ctx, maxTTL)
 	if err != nil {
 		st.endLife()
@@ -68,6 +70,7 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 // Do implements [driver.Store]. The Data of a claim that has something at the server is its
 // [claimState], or its [ticket] while it waits.
 func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
+	defer errclass.DoubtClaims(st.dialer.shared, claims)
 	if st.slots.Do(ctx, st, claims) {
 		return
 	}

@@ -62,7 +62,7 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 func newTableStore(ctx context.Context, config *pgxpool.Config, o leasetable.Options) (driver.Store, error) {
 	connector := newTableConnector(config)
 	return leasetable.Open(ctx, leasetable.Source{
-		Size: tableConns, Connect: connector.connect, Close: connector.dialer.Close,
+		Size: tableConns, Dialer: connector.dialer, Connect: connector.connect, Close: connector.dialer.Close,
 		OpenError: func(err error) error {
 			if urltls.IsLasting(err) {
 				return err

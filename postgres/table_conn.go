@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 )
 
@@ -92,7 +93,7 @@ func (tc *tableConnector) login(ctx context.Context, writable bool) (leasetable.
 	defer cancel()
 	return await.Call(ctx, func() (_ leasetable.Conn, err error) {
 		if c.conn, err = pgx.ConnectConfig(context.WithValue(ctx, tableLoginKey{}, true), config); err != nil {
-			return nil, err
+			return nil, errclass.PostgresLogin(err)
 		}
 		if tc.config.AfterConnect != nil {
 			if err := tc.config.AfterConnect(ctx, c.conn); err != nil {

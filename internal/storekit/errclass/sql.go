@@ -1,11 +1,15 @@
 package errclass
 
 import (
+	"crypto/tls"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/interlock-go/lock"
 )
 
 // SQLState returns the code of a Postgres server's error from any driver, or "".
@@ -44,6 +48,15 @@ func PermanentInPostgres(err error) bool {
 // UnusableInPostgres reports whether a function, view or setting is revoked, missing or not implemented.
 func UnusableInPostgres(err error) bool {
 	return slices.Contains([]string{"42501", "42883", "42P01", "42704", "0A000"}, SQLState(err))
+}
+
+// MySQLLogin makes plain text during the TLS handshake temporary, and returns other errors
+// unchanged. The server has offered TLS in its greeting, so the text is an error packet.
+func MySQLLogin(err error) error {
+	if errors.As(err, new(tls.RecordHeaderError)) && !hasClass(err) {
+		return fmt.Errorf("%w: the server aborted the TLS handshake: %w", lock.ErrUnavailable, err)
+	}
+	return err
 }
 
 // PermanentInMySQL is the argument of Classify for MySQL and MariaDB.

@@ -7,6 +7,8 @@ import (
 	sqldriver "database/sql/driver"
 	"net"
 	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 // AddressTimeout limits a login at one of several addresses, so that a silent one leaves time for the next.
@@ -20,6 +22,8 @@ type Source struct {
 	OpenError func(error) error
 	// Permanent, if not nil, reports the permanent errors of the client library.
 	Permanent func(error) bool
+	// Dialer makes the connections. It is nil if they are borrowed.
+	Dialer *dialer.Dialer
 	// Close is called when the store is closed.
 	Close func()
 	// Size is the most connections at a time.

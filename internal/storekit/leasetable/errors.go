@@ -85,7 +85,26 @@ func (t *table) isPermanent(err error) bool {
 		slices.Contains([]int{1049, 1054, 1064, 1146, 1175, 1193, 1231, 1305}, errclass.MySQLNumber(err))
 }
 
+// judgeLogin looks at all attempts of a failed login, and returns other errors unchanged.
+func (t *table) judgeLogin(err error) error {
+	if t.dialect == MySQL && t.opened.Load() {
+		return errclass.MySQLLogin(err)
+	}
+	err = errclass.PostgresLogin(err)
+	// Under sslmode=prefer lib/pq drops the error of a TLS handshake, and goes on in plain text.
+	if errclass.SQLState(err) == "28000" && t.encrypted && pqPlainText.MatchString(err.Error()) {
+		return fmt.Errorf("%w: the TLS handshake failed, and then: %s", driver.ErrUnavailable, pqPlainText.FindString(err.Error()))
+	}
+	return err
+}
+
+var pqPlainText = regexp.MustCompile(`pq: .*(no encryption|SSL off)`)
+
 func (t *table) classifyError(err error) error {
+	if err == nil {
+		return nil
+	}
+	err = t.judgeLogin(err)
 	switch class := t.dialect.classOf(err); {
 	case class == classConflict:
 		err = fmt.Errorf("%w: %w", lease.ErrConflict, err)
@@ -96,7 +115,7 @@ func (t *table) classifyError(err error) error {
 	case class == classStatementCache:
 		err = fmt.Errorf("%w; the pooler does not support prepared statements: open the database with default_query_exec_mode=exec", err)
 	}
-	return errclass.Classify(err, t.isPermanent)
+	return errclass.Doubt(t.pool.Dialer, errclass.Classify(err, t.isPermanent))
 }
 
 // unavailableAfterWrites hides the kind of an error, which may say that no row was written.

@@ -56,6 +56,12 @@ func (t *table) checkPostgres(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if t.literals { // see judgeLogin
+		t.encrypted, err = t.holds(ctx, "EXISTS (SELECT FROM pg_catalog.pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl)")
+		if err != nil && !errclass.UnusableInPostgres(err) {
+			return err
+		}
+	}
 	overridden, err := t.holds(ctx, "CASE WHEN "+PostgresReadOnlyByCatalog+` THEN (SELECT source IN ('client', 'session')
 		FROM pg_catalog.pg_settings WHERE name = 'default_transaction_read_only') ELSE false END`)
 	if errclass.UnusableInPostgres(err) {

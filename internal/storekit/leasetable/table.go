@@ -31,6 +31,7 @@ type table struct {
 	volatile       string // why commits may not survive a crash
 	missing        bool   // there is no table, and this store only inspects
 	literals       bool   // the driver gets arguments in the statement's text
+	encrypted      bool   // such a driver reached Postgres with TLS
 	keyedByName    bool   // name is the primary key of MySQL's table
 	skipsLocked    bool   // MySQL has SKIP LOCKED
 	logsStatements bool   // MySQL's replicas run the text of each statement
