@@ -100,6 +100,10 @@ func (c *Cell) openInstance(role string) instance {
 	return in
 }
 
+func (a *application) instance(role string) instance {
+	return a.instances[slices.IndexFunc(a.instances, func(in instance) bool { return in.role == role })]
+}
+
 // tokenURL returns the URL that gives tokens, if one does.
 func (c *Cell) tokenURL() string { return cmp.Or(c.Store.FencedURL, c.Store.URL) }
 
@@ -185,6 +189,12 @@ func (c *Cell) hold(in instance, name string, k kind) {
 	c.Helper()
 	h, err := c.acquire(c.Bounded(), lock.Locker.Acquire, in, name, k)
 	c.Must(err)
+	c.keepHolding(in, h, k)
+}
+
+// keepHolding acquires a lock again whenever it is lost, until the application stops.
+func (c *Cell) keepHolding(in instance, h *lock.Handle, k kind) {
+	name := h.Name()
 	c.keep(h)
 	c.work(func() {
 		for {
@@ -260,9 +270,11 @@ func (c *Cell) checkError(ctx context.Context, role string, err error) {
 	c.checkNoPassword(err.Error())
 }
 
-func (c *Cell) release(h *lock.Handle) {
+func (c *Cell) release(h *lock.Handle) { c.releaseWithin(context.Background(), h) }
+
+func (c *Cell) releaseWithin(ctx context.Context, h *lock.Handle) {
 	asApplication(func() {
-		if err := h.Release(context.Background()); err != nil { // the Locker goes on trying
+		if err := h.Release(ctx); err != nil { // the Locker goes on trying
 			c.checkNoPassword(err.Error())
 		}
 	})

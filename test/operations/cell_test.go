@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -56,6 +57,7 @@ func runCell(t *testing.T, s spec) {
 		options.Route = c.Route
 	}
 	c.Store = s.setup.Deploy(t, options)
+	c.eachCondition(func(k condition) func(*Cell) { return k.prepare })
 	if s.action.Prepare != nil {
 		s.action.Prepare(c)
 	}
@@ -64,8 +66,10 @@ func runCell(t *testing.T, s spec) {
 	defer c.stopApplication()
 
 	opened := socketsOpenedBy(c, c.startApplication)
+	c.eachCondition(func(k condition) func(*Cell) { return k.begin })
 	c.Note("the operation begins")
 	s.action.Do(c)
+	c.eachCondition(func(k condition) func(*Cell) { return k.end })
 	c.Note("the operation is over")
 	opened = append(opened, socketsOpenedBy(c, c.checkRecovery)...)
 	c.stopApplication()
@@ -132,7 +136,7 @@ func (c *Cell) CheckKept() {
 // CheckNewLocks asserts that the running Lockers and the idle one get a new lock within 20 s, and
 // then a one-shot run at its first attempt. If they do not, the outcome is NoNewLocks.
 func (c *Cell) CheckNewLocks() {
-	if c.CheckOpenLockers() {
+	if c.CheckOpenLockers() && !c.under(ConnectionsRefused) {
 		if err := c.runOnce(); err != nil {
 			c.observe(observation{outcome: NoNewLocks, detail: err.Error()})
 		}
@@ -193,6 +197,9 @@ func (c *Cell) freeTimeout() time.Duration {
 func (c *Cell) observe(o observation) {
 	c.observedMu.Lock()
 	defer c.observedMu.Unlock()
+	if strings.HasPrefix(o.lock, manyLockPrefix) { // one note for all
+		o.lock = manyLockPrefix
+	}
 	if !slices.ContainsFunc(c.observed, func(p observation) bool { return p.outcome == o.outcome && p.lock == o.lock }) {
 		c.Note("%s: %s", o.outcome, o.detail)
 	}
@@ -216,7 +223,7 @@ func (c *Cell) judge() {
 		}
 		for _, o := range seen {
 			if !isDeclared || e.For > 0 && o.lasted > e.For || e.Locks != nil && !slices.Contains(e.Locks, o.lock) {
-				c.problem("%s: %s", outcome, o.detail)
+				c.problem("%s: %s (1 of %d)", outcome, o.detail, len(seen))
 				break
 			}
 		}

@@ -3,11 +3,13 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -26,6 +28,7 @@ const (
 	CannotServe     Operation = "cannot-serve"
 	NewMember       Operation = "new-member"
 	Resharding      Operation = "resharding"
+	Stall           Operation = "stall"
 	DNSOutage       Operation = "dns-outage"
 	NameMoves       Operation = "name-moves"
 	NoConnections   Operation = "no-connections"
@@ -59,6 +62,7 @@ var groups = []struct {
 		{StoreFull, "The store reaches its limit of memory or space."},
 	}},
 	{"The network", []description{
+		{Stall, "Nothing passes between the clients and the servers for 12 s, and then it all arrives."},
 		{DNSOutage, "The nameserver fails for more than 95 s, and then all connections are reset."},
 		{NameMoves, "Each server's host name gets a new address, and the old address later stops answering."},
 		{NoConnections, "New connections are refused for 95 s."},
@@ -146,7 +150,8 @@ type Action struct {
 type Exception struct {
 	On       Selector
 	In       []Operation
-	Variants []string // nil stands for all, and "" for the action without a variant
+	Variants []string  // nil stands for all, and "" for the action without a variant
+	Under    Condition // if set, it applies only to cells that have this one and do not declare Outcome anyway
 	Outcome  Outcome
 	Because  string // whole sentences for docs/internals/matrix.md: the reason, and what a user can do
 
@@ -164,9 +169,10 @@ type absence struct {
 
 // declarations are what the files of this package declare.
 type declarations struct {
-	actions    []Action
-	exceptions []Exception
-	absences   []absence
+	actions      []Action
+	exceptions   []Exception
+	absences     []absence
+	combinations []combination
 }
 
 var declared declarations
@@ -188,6 +194,7 @@ func lacks(on Selector, because string, lacking ...Operation) {
 type spec struct {
 	setup      catalog.Setup
 	action     Action
+	conditions []condition
 	exceptions []Exception
 	opener     func(context.Context, string, ...lock.SetupOption) (lock.Locker, error) // nil stands for the set-up's
 }
@@ -197,7 +204,11 @@ func (s spec) name() string {
 	if s.action.Variant != "" {
 		name += "-" + s.action.Variant
 	}
-	return name
+	parts := []string{name}
+	for _, c := range s.conditions {
+		parts = append(parts, string(c.name))
+	}
+	return strings.Join(parts, "@")
 }
 
 type position struct {
@@ -226,7 +237,11 @@ func (d declarations) plan(setups []catalog.Setup) (matrix, error) {
 			errs = append(errs, fmt.Errorf("an action for %s %s selects no set-up", a.Operation, a.Variant))
 		}
 	}
-	for _, e := range d.exceptions {
+	for _, c := range d.combinations {
+		errs = append(errs, m.add(c))
+	}
+	unconditionalFirst := func(a, b Exception) int { return cmp.Compare(a.Under, b.Under) }
+	for _, e := range slices.SortedStableFunc(slices.Values(d.exceptions), unconditionalFirst) {
 		errs = append(errs, m.apply(e))
 	}
 	return m, errors.Join(errs...)
@@ -279,7 +294,7 @@ func (d declarations) place(m *matrix, setup catalog.Setup, operation Operation)
 func (m *matrix) apply(e Exception) error {
 	used := false
 	for i, cell := range m.cells {
-		if !e.On(cell.setup) || !slices.Contains(e.In, cell.action.Operation) || e.Variants != nil && !slices.Contains(e.Variants, cell.action.Variant) {
+		if !e.appliesTo(cell) {
 			continue
 		}
 		if _, twice := cell.exception(e.Outcome); twice {
@@ -294,6 +309,13 @@ func (m *matrix) apply(e Exception) error {
 		return fmt.Errorf("the exception %q in %v applies to no cell: %s", e.Outcome, e.In, e.Because)
 	}
 	return nil
+}
+
+func (e Exception) appliesTo(cell spec) bool {
+	if _, anyway := cell.exception(e.Outcome); e.Under != "" && (anyway || !cell.under(e.Under)) {
+		return false
+	}
+	return e.On(cell.setup) && slices.Contains(e.In, cell.action.Operation) && (e.Variants == nil || slices.Contains(e.Variants, cell.action.Variant))
 }
 
 func (s spec) exception(o Outcome) (Exception, bool) {

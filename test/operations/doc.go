@@ -2,8 +2,9 @@
 // default TTLs, and checks what an application sees. docs/internals/matrix.md has the resulting table.
 //
 //	make operations
-//	scripts/operations -run Matrix/redis-sentinel/restart -v   # cells are SETUP/OPERATION[-VARIANT]
+//	scripts/operations -run Matrix/redis-sentinel/restart -v   # cells are SETUP/OPERATION[-VARIANT][@CONDITION]
 //	scripts/operations -run Matrix//dns-outage                 # one operation on every set-up
+//	scripts/operations -run Matrix/etcd -under tls,latency     # any cells under any conditions
 //	go test ./test/operations -run Declarations                # names forgotten cells; needs no server
 //
 // # A cell
@@ -52,12 +53,16 @@
 //		lacks(onPage("postgres"), "Postgres has no shards.", Resharding)
 //	}
 //
-// generic_test.go has actions for Restart, SilentMember, DNSOutage, NameMoves and NoConnections on
+// generic_test.go has actions for Restart, SilentMember and the operations on the network, on
 // all set-ups with servers. Of two declarations for one cell, the one that selects fewer set-ups
 // counts, so a family can replace an action or declare it lacking. Another Variant adds a cell.
 //
 // An exception is an assertion too: its cell fails if the outcome does not occur. Declare one only
 // if the nature of the store forbids the usual outcome.
+//
+// A Condition, such as required TLS, combines with any operation. pairs_test.go chooses the cells that
+// run again under conditions. They expect the same as without, unless an Exception names the
+// condition in its field Under.
 //
 // Actions use only API that the last release has, so that RELEASE=commit can run them on it. Files
 // that need newer API have the build constraint !nojobs.

@@ -98,7 +98,8 @@ func etcdRoles(c *Cell, admin *clientv3.Client) (leader, follower *pb.Member) {
 
 func etcdServer(c *Cell, m *pb.Member) *testserver.Member {
 	all := etcdOf(c).Members
-	return all[slices.Index(all.Addrs(), strings.TrimPrefix(m.ClientURLs[0], "http://"))]
+	_, addr, _ := strings.Cut(m.ClientURLs[0], "://")
+	return all[slices.Index(all.Addrs(), addr)]
 }
 
 func moveEtcdLeader(c *Cell, from *pb.Member, to uint64) {
@@ -210,7 +211,7 @@ func listEtcdLearner(c *Cell) {
 	admin := etcdOf(c).Client(c)
 	defer admin.Close()
 	_, learner := addEtcdLearner(c, admin)
-	replaceInURLs(c, "@", "@"+learner.Addr()+",")
+	replaceInURLs(c, "@", "@"+c.Store.Route(learner.Addr())+",")
 }
 
 // replaceEtcdLeader gives the leader's host name to a new member.

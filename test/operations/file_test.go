@@ -29,8 +29,11 @@ func init() {
 func smallDisk(c *Cell) string { return filepath.Dir(c.Store.URL[len("file://"):]) }
 
 func mountSmallDisk(c *Cell) {
-	dir := smallDisk(c)
-	if err := syscall.Mount("interlock-test", dir, "tmpfs", 0, "size=1m,nr_inodes=200"); err != nil {
+	dir, size := smallDisk(c), "size=1m,nr_inodes=200"
+	if c.under(ManyLocks) {
+		size = "size=24m,nr_inodes=6000"
+	}
+	if err := syscall.Mount("interlock-test", dir, "tmpfs", 0, size); err != nil {
 		c.Skipf("only root can make a small disk: %v", err)
 	}
 	c.Cleanup(func() { c.Must(syscall.Unmount(dir, syscall.MNT_DETACH)) })

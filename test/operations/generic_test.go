@@ -19,13 +19,17 @@ const (
 	followTimeout = 15 * time.Second
 )
 
+var (
+	serverless = named("file", "sqlite-table")
+	networked  = Selector(everywhere).but(serverless)
+)
+
 func init() {
-	local := named("file", "sqlite-table")
-	networked := Selector(everywhere).but(local)
-	lacks(local, "The store has no server.", Restart, SilentMember, DNSOutage, NameMoves, NoConnections)
+	lacks(serverless, "The store has no server.", Restart, SilentMember, Stall, DNSOutage, NameMoves, NoConnections)
 	define(
 		Action{Operation: Restart, On: networked, Takes: 40 * time.Second, Do: restartEach},
 		Action{Operation: SilentMember, On: networked, Takes: time.Minute, Do: pauseEach},
+		Action{Operation: Stall, On: networked, Takes: 30 * time.Second, Routed: true, Do: stall},
 		Action{Operation: DNSOutage, On: networked, Takes: longOutage + 15*time.Second, Routed: true, Do: failDNS},
 		Action{Operation: NameMoves, On: networked, Takes: 40 * time.Second, Routed: true, Do: moveNames},
 		Action{Operation: NoConnections, On: networked, Takes: longOutage, Routed: true, Do: refuseConnections},
@@ -54,6 +58,17 @@ func pauseEach(c *Cell) {
 		c.Must(server.Resume())
 		c.AwaitRenewals()
 	}
+}
+
+// stall begins shortly before the locks that were acquired last are due for renewal.
+func stall(c *Cell) {
+	time.Sleep(lock.DefaultTTL / 4)
+	c.Note("the network stalls")
+	c.eachRoute(func(r *route) { r.link.SetMode(faultproxy.Delay(shortOutage)) })
+	time.Sleep(shortOutage)
+	c.eachRoute(func(r *route) { r.link.SetMode(faultproxy.Pass) })
+	c.Note("the stall is over")
+	c.AwaitRenewals()
 }
 
 func failDNS(c *Cell) {
@@ -101,7 +116,7 @@ func countRequests(proxies []*faultproxy.Proxy) (n int64) {
 }
 
 func refuseConnections(c *Cell) {
-	c.eachRoute(func(r *route) { r.proxy.SetMode(faultproxy.Refuse); r.direct.SetMode(faultproxy.Refuse) })
+	c.setMode(faultproxy.Refuse)
 	time.Sleep(longOutage)
-	c.eachRoute(func(r *route) { r.proxy.SetMode(faultproxy.Pass); r.direct.SetMode(faultproxy.Pass) })
+	c.setMode(faultproxy.Pass)
 }

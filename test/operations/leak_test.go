@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/interlock-go/lock"
 )
 
@@ -39,21 +41,23 @@ func (c *Cell) checkNoEntries() {
 	}
 }
 
-// findEntry returns an error for the first name that is not free.
+// findEntry returns an error for a name that is not free.
 func findEntry(ctx context.Context, l lock.Locker, names []string) error {
+	var inspecting errgroup.Group
+	inspecting.SetLimit(1 + parallelCalls*len(names)/manyLocks)
 	for _, name := range names {
-		entries, err := lock.Inspect(ctx, l, name)
-		if errors.Is(err, lock.ErrRefused) || errors.Is(err, lock.ErrUnsupported) { // minimal rights may not allow it
-			err = lock.TryDo(ctx, l, name, func(context.Context, *lock.Handle) error { return nil })
-		}
-		if err != nil {
+		inspecting.Go(func() error {
+			entries, err := lock.Inspect(ctx, l, name)
+			if errors.Is(err, lock.ErrRefused) || errors.Is(err, lock.ErrUnsupported) { // minimal rights may not allow it
+				err = lock.TryDo(ctx, l, name, func(context.Context, *lock.Handle) error { return nil })
+			}
+			if len(entries) > 0 {
+				return fmt.Errorf("%q has %+v", name, entries)
+			}
 			return err
-		}
-		if len(entries) > 0 {
-			return fmt.Errorf("%q has %+v", name, entries)
-		}
+		})
 	}
-	return nil
+	return inspecting.Wait()
 }
 
 // libraryFrame matches a function of this repository, with a submatch if it belongs to the tests.

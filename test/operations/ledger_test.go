@@ -43,6 +43,16 @@ func (l *ledger) keptHandles() []*lock.Handle {
 	return slices.Clone(l.kept)
 }
 
+// track adds grants of a name. Even without any, the name must be free in the end.
+func (l *ledger) track(name string, grants ...grant) {
+	l.ledgerMu.Lock()
+	defer l.ledgerMu.Unlock()
+	if l.grants == nil {
+		l.grants = make(map[string][]grant)
+	}
+	l.grants[name] = append(l.grants[name], grants...)
+}
+
 func (l *ledger) grantedNames() []string {
 	l.ledgerMu.Lock()
 	defer l.ledgerMu.Unlock()
@@ -76,12 +86,7 @@ func (l *ledger) overfull(name string) bool {
 // lock has too many holders, granted returns only when that has ended.
 func (c *Cell) granted(h *lock.Handle, k kind, floor lock.Token) {
 	name := h.Name()
-	c.ledgerMu.Lock()
-	if c.grants == nil {
-		c.grants = make(map[string][]grant)
-	}
-	c.grants[name] = append(c.grants[name], grant{h, k})
-	c.ledgerMu.Unlock()
+	c.track(name, grant{h, k})
 	if k.fenced {
 		token, _ := h.Token()
 		c.checkToken(name, token, floor)

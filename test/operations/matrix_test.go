@@ -27,6 +27,7 @@ import (
 var (
 	cellsAtOnce = flag.Int("cells", 24*runtime.GOMAXPROCS(0), "how many cells of weight 1 run at a time")
 	onlySample  = flag.Bool("sample", false, "run one cell of each operation")
+	onlyUnder   = flag.String("under", "", "run the cells under these `conditions`, such as tls,latency")
 )
 
 const (
@@ -47,6 +48,12 @@ func TestMain(m *testing.M) {
 
 func TestMatrix_Long(t *testing.T) {
 	m, _ := declared.plan(catalog.All()) // TestDeclarations reports the error
+	if *onlyUnder != "" {
+		m = declared.everyCellUnder(parseConditions(*onlyUnder))
+		if len(m.cells) == 0 {
+			t.Fatalf("no cell can run under %q: docs/internals/matrix.md lists the conditions", *onlyUnder)
+		}
+	}
 	if runOwnCell(t, m.cells) {
 		return
 	}
@@ -107,6 +114,17 @@ func weight(s catalog.Setup) int {
 	return 1
 }
 
+// weight adds the cost of the conditions to that of the set-up.
+func (s spec) weight() int {
+	switch {
+	case !s.under(ManyLocks):
+		return weight(s.setup)
+	case onPage("kubernetes", "s3")(s.setup):
+		return 6 * weight(s.setup)
+	}
+	return 3 * weight(s.setup)
+}
+
 // runCells runs each cell that -run selects as a subtest, the longest first. Starting servers takes
 // processor time, so only a few cells do that at once.
 func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result)) {
@@ -119,7 +137,7 @@ func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result))
 		all.Go(func() {
 			defer next()
 			t.Run(s.name(), func(sub *testing.T) {
-				n := int64(min(weight(s.setup), *cellsAtOnce))
+				n := int64(min(s.weight(), *cellsAtOnce))
 				if err := running.Acquire(sub.Context(), n); err != nil { // cellTimeout bounds the wait
 					sub.Fatal(err)
 				}
@@ -154,7 +172,7 @@ var (
 func runProcess(test string, s spec, started func()) (r result) {
 	// No process may find the machine's own cluster.
 	cmd := child.Self(cellEnv+"="+s.name(), "KUBECONFIG="+os.DevNull, "KUBERNETES_SERVICE_HOST=", "KUBERNETES_MASTER=")
-	cmd.Args = append(cmd.Args, "-test.v", "-test.run=^"+test+"$", "-test.timeout="+cellTimeout.String())
+	cmd.Args = append(cmd.Args, "-test.v", "-test.run=^"+test+"$", "-test.timeout="+cellTimeout.String(), "-under="+*onlyUnder)
 	watcher := &outputWatcher{started: started}
 	cmd.Stdout, cmd.Stderr = watcher, watcher
 	process, err := child.Start(cmd, nil)
@@ -222,7 +240,7 @@ func summary(m matrix, results map[string]result) string {
 		counts[mark]++
 		cpu += r.cpu
 	}
-	const nameWidth, width = 28, 5
+	const nameWidth, width = 28, 8
 	for i, operation := range operations {
 		fmt.Fprintf(&grid, "%*s%s%s\n", nameWidth, "", strings.Repeat(fmt.Sprintf("%-*s", width, "|"), i), operation.name)
 	}

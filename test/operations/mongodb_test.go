@@ -20,7 +20,6 @@ func init() {
 	all, single, set := onPage("mongodb"), named("mongodb"), named("mongodb-replica-set")
 	cuttable := catalog.Options{Cuttable: true}
 	byName := catalog.Options{TLS: true} // only then do the members announce host names
-	trust := func(c *Cell) { replaceInURLs(c, "tls=true", "tlsCAFile="+c.Store.Certs.CA) }
 	define(
 		Action{Operation: Restart, On: set, Takes: 100 * time.Second, Do: restartEach},
 		Action{Operation: Restart, Variant: "crash", On: single, Takes: 30 * time.Second, Do: mongoCrash},
@@ -34,8 +33,8 @@ func init() {
 		Action{Operation: NewMember, On: set, Takes: time.Minute, Do: mongoReplacePrimary},
 		Action{Operation: CannotServe, Variant: "fsync-lock", On: all, Takes: 40 * time.Second, Do: mongoLockForBackup},
 		Action{Operation: StoreFull, On: set, Takes: time.Minute, Do: mongoBlockWrites},
-		Action{Operation: DNSOutage, On: set, Takes: longOutage + 30*time.Second, Routed: true, Options: byName, Prepare: trust, Do: failDNS},
-		Action{Operation: NameMoves, On: set, Takes: time.Minute, Routed: true, Options: byName, Prepare: trust, Do: moveNames},
+		Action{Operation: DNSOutage, On: set, Takes: longOutage + 30*time.Second, Routed: true, Options: byName, Prepare: requireTLS, Do: failDNS},
+		Action{Operation: NameMoves, On: set, Takes: time.Minute, Routed: true, Options: byName, Prepare: requireTLS, Do: moveNames},
 		Action{Operation: NewPassword, On: all, Takes: 30 * time.Second, Do: mongoAddUser},
 		Action{Operation: NewPassword, Variant: "same-user", On: single, Takes: 30 * time.Second, Do: mongoChangePassword},
 		Action{Operation: NewPassword, Variant: "role-revoked", On: single, Takes: 40 * time.Second, Do: mongoRevokeRole},

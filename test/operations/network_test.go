@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
+	"github.com/interlock-go/lock/test/latency"
 )
 
 // dns is the resolver of this process, which runs one cell, and of its commands.
@@ -29,6 +30,7 @@ type route struct {
 	moves      int
 	proxy      *faultproxy.Proxy
 	direct     *faultproxy.Proxy // at 127.0.0.1 and the same port, for servers that announce each other and resolve no names
+	link       *faultproxy.Proxy // behind both, in a Stall: a proxy has one mode, and they may have to refuse meanwhile
 }
 
 // Route returns a host name and port that lead through a proxy to the server at addr. It returns
@@ -52,7 +54,7 @@ func (c *Cell) Move(addr, to string) (old *faultproxy.Proxy) {
 	defer c.networkMu.Unlock()
 	old = r.proxy
 	r.moves++
-	c.listen(r, to)
+	c.listen(r, c.pathTo(to))
 	return old
 }
 
@@ -64,14 +66,34 @@ func (c *Cell) routeTo(addr string) *route {
 	}
 	r := &route{server: addr, host: fmt.Sprintf("server%d.interlock.test", len(c.routes))}
 	var err error
-	r.direct, err = faultproxy.New(addr)
+	target := c.pathTo(addr)
+	if c.action.Operation == Stall {
+		r.link, err = faultproxy.New(target)
+		c.Must(err)
+		c.Cleanup(r.link.Close)
+		target = r.link.Addr()
+	}
+	r.direct, err = faultproxy.New(target)
 	c.Must(err)
 	c.Cleanup(r.direct.Close)
 	_, r.port, err = net.SplitHostPort(r.direct.Addr())
 	c.Must(err)
-	c.listen(r, addr)
+	c.listen(r, target)
 	c.routes = append(c.routes, r)
 	return r
+}
+
+// pathTo returns the address at which a route's proxies reach a server.
+func (c *Cell) pathTo(addr string) string {
+	if c.under(Latency) {
+		return latency.Route(c, roundTrip)(addr)
+	}
+	return addr
+}
+
+// setMode sets the mode at each address that clients are now given.
+func (c *Cell) setMode(mode faultproxy.Mode) {
+	c.eachRoute(func(r *route) { r.proxy.SetMode(mode); r.direct.SetMode(mode) })
 }
 
 // listen starts a route's proxy and points its name at it. The loopback address is this process's

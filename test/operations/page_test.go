@@ -76,7 +76,36 @@ func (m *matrix) render() string {
 			page.WriteString("\n")
 		}
 	}
-	return page.String()
+	return page.String() + m.renderConditions()
+}
+
+// renderConditions lists the conditions, and the outcomes that only they cause.
+func (m *matrix) renderConditions() string {
+	var page strings.Builder
+	page.WriteString("### Two things at once\n\nSome cells run again under one or more conditions. Each condition meets each operation and each store at least once.\n\n")
+	for _, c := range conditions {
+		fmt.Fprintf(&page, "- **%s**: %s\n", c.name, c.meaning)
+	}
+	page.WriteString("\nThe results are those above, except for these:\n\n| condition | stores | operations | result | reason |\n|---|---|---|---|---|\n")
+	for _, e := range declared.exceptions {
+		if e.Under == "" {
+			continue
+		}
+		var stores, in []string
+		for _, setup := range m.setups {
+			if e.On(setup) {
+				stores = append(stores, setup.Page)
+			}
+		}
+		if m.breadth(e.On) >= m.breadth(networked) {
+			stores = []string{"all"}
+		}
+		for _, operation := range e.In {
+			in = append(in, string(operation))
+		}
+		fmt.Fprintf(&page, "| %s | %s | %s | %s | %s |\n", e.Under, strings.Join(slices.Compact(stores), ", "), strings.Join(in, ", "), renderOutcome(e), e.Because)
+	}
+	return page.String() + "\n"
 }
 
 // renderRows returns one row for all set-ups of a store that have the same results.
@@ -105,7 +134,7 @@ func (m *matrix) renderRows(columns []description, note func(reason string) int)
 func (m *matrix) renderCell(at position, note func(reason string) int) string {
 	var variants, outcomes []string
 	for _, cell := range m.cells {
-		if (position{cell.setup.Name, cell.action.Operation}) == at {
+		if (position{cell.setup.Name, cell.action.Operation}) == at && cell.conditions == nil {
 			variants, outcomes = append(variants, cell.action.Variant), append(outcomes, renderExceptions(cell.exceptions, note))
 		}
 	}
@@ -130,17 +159,21 @@ func renderExceptions(exceptions []Exception, note func(reason string) int) stri
 	}
 	words := make([]string, len(exceptions))
 	for i, e := range exceptions {
-		words[i] = string(e.Outcome)
-		if e.Locks != nil {
-			words[i] = "affected " + words[i]
-		}
-		if e.Maybe {
-			words[i] = "maybe " + words[i]
-		}
-		if e.For > 0 {
-			words[i] += fmt.Sprintf(" for up to %g s", e.For.Seconds())
-		}
-		words[i] += fmt.Sprintf(" (%d)", note(e.Because))
+		words[i] = fmt.Sprintf("%s (%d)", renderOutcome(e), note(e.Because))
 	}
 	return strings.Join(words, ", ")
+}
+
+func renderOutcome(e Exception) string {
+	words := string(e.Outcome)
+	if e.Locks != nil {
+		words = "affected " + words
+	}
+	if e.Maybe {
+		words = "maybe " + words
+	}
+	if e.For > 0 {
+		words += fmt.Sprintf(" for up to %g s", e.For.Seconds())
+	}
+	return words
 }

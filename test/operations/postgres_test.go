@@ -131,9 +131,9 @@ func pgSwitchover(variant string, on Selector, switchOver func(c *Cell, standby 
 		Prepare: func(c *Cell) {
 			var front string
 			standby, front = pgAddStandby(c)
-			pgEditURLs(c, func(url string) string {
-				return catalog.WithQuery(strings.Replace(url, pgFront(c), pgFront(c)+","+front, 1), "target_session_attrs=read-write")
-			})
+			primary := c.Store.Route(pgFront(c))
+			replaceInURLs(c, primary, primary+","+c.Store.Route(front))
+			addToURLs(c, "target_session_attrs=read-write")
 		},
 		Do: func(c *Cell) {
 			switchOver(c, standby)

@@ -28,7 +28,7 @@ func init() {
 			Operation: Resharding, Variant: "replicas", On: on, Takes: 50 * time.Second, Do: clusterReshard,
 			Options: catalog.Options{Rights: []string{"+wait"}},
 			Prepare: func(c *Cell) {
-				c.Store.URL, c.Store.FencedURL = catalog.WithQuery(c.Store.URL, "replicas=1"), catalog.WithQuery(c.Store.FencedURL, "replicas=1")
+				addToURLs(c, "replicas=1")
 				redisDo(c, redisAdmin(c).Masters, "acl", "setuser", catalog.FencedUser, "+wait")
 			},
 		},

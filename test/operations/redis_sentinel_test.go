@@ -4,7 +4,7 @@ package operations
 
 import (
 	"errors"
-	"net"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/internal/harness/testserver"
@@ -46,7 +46,7 @@ func sentinelPromote(c *Cell) (host, port string) {
 			if err == nil {
 				host, port = addr[0], addr[1]
 			}
-			return err == nil && net.JoinHostPort(host, port) != r.Masters[0].Addr()
+			return err == nil && !strings.HasSuffix(c.Store.Route(r.Masters[0].Addr()), ":"+port)
 		})
 		c.Must(client.Close())
 	}

@@ -19,6 +19,7 @@ var sampled = []string{
 	"zookeeper/silent",
 	"kubernetes/cannot-serve-429",
 	"redis/full",
+	"redis/stall@tls@latency@many-locks@short-deadlines@no-connections",
 	"mysql/dns-outage",
 	"redlock/name-moves",
 	"postgres-table/no-connections",

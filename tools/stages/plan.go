@@ -40,6 +40,8 @@ const (
 	// These set-ups of the operations matrix have stages of their own.
 	tableSetups = "table"
 	extraSetups = "^kubernetes|^s3|^mongodb"
+	// conditionCells run under conditions, on any set-up.
+	conditionCells = "Matrix//@"
 )
 
 var longLoops = []string{"INTERLOCK_LONG=1"}
@@ -105,9 +107,10 @@ var plan = []stage{
 	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
 	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands)}},
 	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
-	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups))}},
-	{"operations-tables", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups))}}},
-	{"operations-extra", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(extraSetups))}}},
+	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups)+"|"+conditionCells)}},
+	{"operations-tables", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups), "-skip="+conditionCells)}}},
+	{"operations-extra", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(extraSetups), "-skip="+conditionCells)}}},
+	{"operations-conditions", fullTier(), []step{{script: command("scripts/operations", "-run="+conditionCells)}}},
 	{"soak", fullTier(), []step{{
 		script: command("scripts/soak", "file+redis+redlock+redlock-fenced", "etcd+zookeeper+postgres+mysql", "pgbouncer+etcd-cluster+zookeeper-cluster",
 			"postgres-table+mariadb-table+sqlite-table", "kubernetes+mysql-table", "s3+mongodb", "s3-minio+mongodb-standalone"),
