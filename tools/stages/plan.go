@@ -95,7 +95,7 @@ var plan = []stage{
 		{in: "memory redis cmd/interlock", run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
 	}},
 	{"extra", fullTier(), []step{
-		{in: "...", run: extra, skip: "^TestConformance/" + loadCheck, extra: true, serial: true},
+		{in: "...", run: extra, skip: "^TestConformance/" + loadCheck, env: []string{"INTERLOCK_OLD_SERVERS=1"}, extra: true, serial: true},
 	}},
 	{"extra-load", fullTier("extra"), []step{
 		{in: "...", run: "^TestConformance.*" + extra, subtests: loadCheck, extra: true, serial: true, mode: noRace},

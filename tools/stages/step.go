@@ -151,16 +151,17 @@ func (r *stepRunner) environment(s *step) ([]string, error) {
 		scripts = append(scripts, "scripts/extra-servers")
 	}
 	for _, script := range scripts {
-		if r.settings[script] == nil {
+		key := fmt.Sprint(script, s.env)
+		if r.settings[key] == nil {
 			cmd := exec.Command("bash", "-ec", `settings=$(GOGC=400 "$0"); eval "$settings"; env | grep -E '^(INTERLOCK|TESTCONTAINERS)_'`, script)
-			cmd.Stderr = os.Stderr
+			cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
 			out, err := cmd.Output()
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", script, err)
 			}
-			r.settings[script] = strings.Split(strings.TrimSpace(string(out)), "\n")
+			r.settings[key] = strings.Split(strings.TrimSpace(string(out)), "\n")
 		}
-		env = append(env, r.settings[script]...)
+		env = append(env, r.settings[key]...)
 	}
 	return env, nil
 }

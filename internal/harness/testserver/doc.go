@@ -21,7 +21,8 @@
 //     in /usr/share/java.
 //   - INTERLOCK_KUBE_APISERVER, INTERLOCK_MYSQLD, INTERLOCK_WEED (SeaweedFS), INTERLOCK_MINIO
 //     and INTERLOCK_MONGOD are the programs that Debian lacks. scripts/extra-servers
-//     installs them. Without them their tests are skipped.
+//     installs them. Without them their tests are skipped. INTERLOCK_WEED_NONATOMIC is
+//     SeaweedFS 4.09, which Open must refuse.
 //   - INTERLOCK_SERVERS is env, process or container, and leaves only that way.
 //   - INTERLOCK_REQUIRE lists servers (redis, postgres, pgbouncer, etcd,
 //     zookeeper, mariadb, or all) without which a test fails, where it would be skipped.

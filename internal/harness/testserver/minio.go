@@ -37,6 +37,7 @@ func startMinIO(ctx context.Context, program string) (_ *S3, err error) {
 		Env: []string{
 			"MINIO_ROOT_USER=" + S3AdminKey, "MINIO_ROOT_PASSWORD=" + S3AdminSecret,
 			"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off", "HOME=" + dir,
+			"MINIO_KMS_SECRET_KEY=locks:" + strings.Repeat("A", 43) + "=", // a key named locks, for requests that ask for encryption
 		},
 	}}
 	s := new(S3)

@@ -88,7 +88,10 @@ func startSeaweedFS(ctx context.Context, program string) (_ *S3, err error) {
 		return err
 	}
 	for _, request := range [][2]string{{http.MethodPut, "first"}, {http.MethodDelete, ""}} {
-		if _, err := s.Do(ctx, request[0], "/"+S3Bucket+"/first", request[1]); err != nil {
+		if err := awaitReady(ctx, w, m.addr, func(context.Context) error { // 4.09 fails until its volume server has joined
+			_, err := s.Do(ctx, request[0], "/"+S3Bucket+"/first", request[1])
+			return err
+		}); err != nil {
 			return nil, err
 		}
 	}
