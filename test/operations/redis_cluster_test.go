@@ -62,14 +62,17 @@ type clusterMigration struct {
 }
 
 // clusterBeginMigrations begins to move each hash slot that has keys, from the master with an index
-// to its target.
+// to its target. Of the locks that ManyLocks adds, it moves one in fifty.
 func clusterBeginMigrations(c *Cell, target func(i int) *testserver.Redis) (all []clusterMigration) {
 	ctx := c.Bounded()
 	for i, master := range redisAdmin(c).Masters {
 		from, to := redisClient(c, master), redisClient(c, target(i))
 		keys, err := from.Keys(ctx, "*").Result()
 		c.Must(err)
-		for _, key := range keys {
+		for n, key := range keys {
+			if strings.Contains(key, manyLockPrefix) && n%50 != 0 { // a server syncs its configuration to disk at each step
+				continue
+			}
 			if m := (clusterMigration{from.ClusterKeySlot(ctx, key).Val(), from, to}); !slices.Contains(all, m) {
 				all = append(all, m)
 			}

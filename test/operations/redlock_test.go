@@ -25,6 +25,10 @@ func init() {
 	lacks(redlock, "Each Redlock server has all locks.", Resharding)
 	except(
 		Exception{
+			On: redlock, In: []Operation{Restart}, Under: ConnectionsRefused, Outcome: LateLocks, Maybe: true, For: redlockPause,
+			Because: "A restarted server is in quarantine for `max_ttl` after a Locker has first reached it.",
+		},
+		Exception{
 			On: redlock, In: []Operation{StoreFull}, Outcome: NoNewLocks,
 			Because: "A new lock needs memory on a majority of the servers.",
 		},

@@ -76,7 +76,7 @@ func restartZooKeeperWith(c *Cell, m *testserver.Member, edit func(line, addr st
 
 func awaitZooKeeperStatus(c *Cell, m *testserver.Member, status string) {
 	c.Await(status, func() bool {
-		answer, _ := testserver.Word(c.Bounded(), m.Addr(), "srvr") // it may be starting
+		answer, _ := zooKeeperOf(c).Status(c.Bounded(), m) // it may be starting
 		return strings.Contains(answer, status)
 	})
 }

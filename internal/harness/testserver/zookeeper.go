@@ -51,6 +51,8 @@ type ZooKeeper struct {
 	Members
 	Tick  time.Duration
 	certs *Certs
+	plain map[*Member]string // with TLS: the address that answers four-letter words
+
 }
 
 const zooKeeperCure = "set INTERLOCK_ZOOKEEPER_ADDR, or install zookeeper and a Java runtime"
@@ -168,7 +170,7 @@ func startZooKeeperProcesses(ctx context.Context, o ZooKeeperOptions) (_ *ZooKee
 		return nil, err
 	}
 	n := max(o.Members, 1)
-	z := &ZooKeeper{Tick: o.Tick}
+	z := &ZooKeeper{Tick: o.Tick, plain: make(map[*Member]string)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, z.Stop())
@@ -208,7 +210,7 @@ func startZooKeeperProcesses(ctx context.Context, o ZooKeeperOptions) (_ *ZooKee
 			}
 			secure := loopback(ports[4*i+3])
 			plain := addr
-			m.addr = secure
+			m.addr, z.plain[m] = secure, plain
 			m.probe = func(ctx context.Context, _ string) error {
 				if err := probeZooKeeper(ctx, plain); err != nil {
 					return err
@@ -295,11 +297,16 @@ func probeZooKeeper(ctx context.Context, addr string) error {
 	return nil
 }
 
+// Status returns a member's answer to srvr.
+func (z *ZooKeeper) Status(ctx context.Context, m *Member) (string, error) {
+	return Word(ctx, cmp.Or(z.plain[m], m.addr), "srvr")
+}
+
 // Leader is the member that leads the ensemble, or nil while none is known to.
 func (z *ZooKeeper) Leader(ctx context.Context) *Member {
 	for _, m := range z.Members {
 		wctx, cancel := context.WithTimeout(ctx, time.Second)
-		answer, err := Word(wctx, m.addr, "srvr")
+		answer, err := z.Status(wctx, m)
 		cancel()
 		if err == nil && (strings.Contains(answer, "Mode: leader") || strings.Contains(answer, "Mode: standalone")) {
 			return m
