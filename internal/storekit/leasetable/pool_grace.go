@@ -1,44 +1,52 @@
 package leasetable
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
-// lastConnGrace is how long a statement may outlive its caller on a connection that cannot be replaced.
-const lastConnGrace = 15 * time.Second
-
-// graceConn is a connection of the store's own. Drivers close a connection whose statement times
-// out. While the server accepts no new ones, one late answer would so cost every held lock.
+// graceConn is a connection of the store's own, whose statements outlive their ctx. Drivers close a
+// connection whose statement times out. While the server accepts no new ones, one late answer would
+// so cost every held lock. The caller still returns when ctx ends: see withConn.
 type graceConn struct {
 	Conn
-	pool *pool
+	pool   *pool
+	member *member
 }
 
-// extend returns the context for a statement: ctx, or a longer one on the last connection. The
-// caller still returns when ctx ends: see withConn.
-func (c graceConn) extend(ctx context.Context) (context.Context, func()) {
-	deadline, ok := ctx.Deadline()
-	if !ok || ctx.Err() != nil || c.pool.failed.Load() == nil || c.pool.open.Load() > 1 {
-		return ctx, func() {}
+// run calls statement with a context that only the pool ends, and only after ctx has ended.
+func (c graceConn) run(ctx context.Context, statement func(context.Context) error) error {
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	abandoned := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(abandoned)
+		c.pool.distrust(c.member)
+		c.pool.own.Abandon(c.member, func() {
+			c.member.interrupted.Store(true)
+			cancel()
+		})
+	})
+	err := statement(detached)
+	if !stop() {
+		<-abandoned // before the connection goes back
 	}
-	return context.WithDeadline(c.pool.life, deadline.Add(lastConnGrace))
+	return err
 }
 
 func (c graceConn) Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error {
-	ctx, cancel := c.extend(ctx)
-	defer cancel()
-	return c.Conn.Query(ctx, row, query, args...)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return c.run(ctx, func(ctx context.Context) error { return c.Conn.Query(ctx, row, query, args...) })
 }
 
-func (c graceConn) Exec(ctx context.Context, statement string, args ...any) (int64, error) {
-	ctx, cancel := c.extend(ctx)
-	defer cancel()
-	return c.Conn.Exec(ctx, statement, args...)
+func (c graceConn) Exec(ctx context.Context, statement string, args ...any) (changed int64, err error) {
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	err = c.run(ctx, func(ctx context.Context) (err error) {
+		changed, err = c.Conn.Exec(ctx, statement, args...)
+		return err
+	})
+	return changed, err
 }
 
-func (c graceConn) Ping(ctx context.Context) error {
-	ctx, cancel := c.extend(ctx)
-	defer cancel()
-	return c.Conn.Ping(ctx)
-}
+func (c graceConn) Ping(ctx context.Context) error { return c.run(ctx, c.Conn.Ping) }

@@ -62,3 +62,34 @@ func TestExec_LateAnswerKeepsTheLastConnection(t *testing.T) {
 		}
 	})
 }
+
+// Until it tries to connect, the pool cannot know that the server is full.
+func TestExec_TimeoutsOnAllConnections_StoreRecovers(t *testing.T) {
+	for _, c := range []struct {
+		logins int32 // that the server accepts
+		stall  string
+		within time.Duration
+	}{{4, "2s", 2 * time.Second}, {100, "1h", 10 * time.Millisecond}} {
+		virtualtime.Test(t, func(t *testing.T) {
+			var logins atomic.Int32
+			table := &table{dialect: Postgres, pool: newPool(Source{Size: 4, Close: func() {}, Connect: func(context.Context) (Conn, error) {
+				if logins.Add(1) > c.logins {
+					return nil, errors.New("too many connections")
+				}
+				return new(slowConn), nil
+			}})}
+			defer table.Close()
+			short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			defer cancel()
+			for range 4 {
+				go table.exec(short, c.stall)
+			}
+			time.Sleep(100 * time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), c.within)
+			defer cancel()
+			if err := table.exec(ctx, "1ms"); err != nil {
+				t.Errorf("after statements that take %s: %v", c.stall, err)
+			}
+		})
+	}
+}
