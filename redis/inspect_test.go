@@ -93,3 +93,17 @@ func TestBreakEndsALockWithoutAnEnd(t *testing.T) {
 		must(t, admin.Persist(t.Context(), key).Err())
 	}
 }
+
+func TestRevoke_ServerAtMaxMemory_EndsRenewals(t *testing.T) {
+	srv := startServer(t)
+	ctx, s := t.Context(), openStore(t, srv.url(""))
+	held := s.lock(t, "n")
+	must(t, srv.admin().ConfigSet(ctx, "maxmemory", "1").Err())
+	entries, err := s.Inspect(ctx, "n")
+	must(t, err)
+	must(t, s.Revoke(ctx, entries[0]))
+	if held.Renew(ctx) == nil {
+		t.Error("a revoked lock was renewed")
+	}
+	held.free(t)
+}

@@ -329,6 +329,7 @@ local function renew(entry, ttl, release)
     remove(id) -- Break ends MinHold
     return reply
   elseif release then
+    redis.call('ZREM', queue, '') -- a server at maxmemory refuses a script whose first write is SET
     put(id, id .. ' +' .. rest, ttl, shared)
     remind(ttl)
   elseif broken .. released ~= '' then
@@ -386,6 +387,7 @@ if not mark or string.sub(mark, 1, #ARGV[1]) ~= ARGV[1] then
   local t = redis.call('TIME')
   local since = ARGV[2] == '1' and string.match(mark or '', ' (%d+) durable$')
   mark = ARGV[1] .. ' ' .. (since or string.format('%.0f', math.max(t[1] * 1000 + math.floor(t[2] / 1000), tonumber(ARGV[3])))) .. (ARGV[2] == '1' and ' durable' or '')
+  redis.call('DEL', KEYS[1]) -- at maxmemory SET alone would fail, and with it the connection that renewals need
   redis.call('SET', KEYS[1], mark)
 end
 return mark`

@@ -139,7 +139,9 @@ end
 if held and string.sub(held, 1, #id + 2) == id .. ' +' then
   return redis.call('DEL', KEYS[1])
 elseif held and string.sub(held, 1, #id + 1) == id .. ' ' then
-  redis.call('SET', KEYS[1], id .. '!' .. string.sub(held, #id + 1), 'KEEPTTL')
+  local left = redis.call('PTTL', KEYS[1]) -- a server at maxmemory refuses a script whose first write is SET
+  redis.call('PEXPIRE', KEYS[1], left < 0 and 300000 or left + 1)
+  redis.call('SET', KEYS[1], id .. '!' .. string.sub(held, #id + 1), 'XX', 'KEEPTTL')
 elseif not held or string.sub(held, 1, #id + 1) ~= id .. '!' then
   return 0
 end
