@@ -110,6 +110,8 @@ func (s *store) rejectAcquires(claims []*driver.Claim) (others []*driver.Claim) 
 		refusal = *evicts
 	} else if s.pool != nil {
 		refusal = s.pool.Refusal()
+	} else if s.nodes != nil && s.cluster {
+		refusal = s.nodes.Pool(s.ServerOf(claims[0].Name)).Refusal()
 	}
 	if refusal == nil && !s.keyspace.Raw {
 		return claims

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -25,7 +26,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		return nil, classifyError(err)
 	}
 	rights, err := s.checkRights(ctx)
-	all := append(checkup.Slow(trip, lock.DefaultTTL), rights...)
+	all := slices.Concat(s.unsafe, checkup.Slow(trip, lock.DefaultTTL), rights)
 	if err != nil {
 		return all, err
 	}

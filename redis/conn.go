@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"io"
 	"slices"
 	"time"
 
@@ -13,8 +14,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// For one server, redisconn.Pool dials in the background and replaces its connections. For Sentinels
-// and a Cluster, go-redis has the pools, and conn_replace.go acts on timeouts.
+// A redisconn.Pool for each server dials in the background and replaces its connections. A user's
+// client for Sentinels or a Cluster keeps its own pools, and conn_replace.go acts on timeouts.
 // redisconn.Subscription reconnects the waiters' connection.
 
 // Time-outs of our own client. An earlier deadline of the caller's counts.
@@ -28,50 +29,64 @@ func (a *address) client(refuseEviction bool) *ownClient {
 	o := a.Options(dialTimeout, ioTimeout)
 	o.Addrs, o.MasterName, o.IsClusterMode = a.addrs, a.master, a.cluster
 	o.SentinelUsername, o.SentinelPassword = a.sentinelUser, a.sentinelPassword
-	if refuseEviction && (a.cluster || a.master != "") { // for one server the Pool checks it
-		o.OnConnect = redisconn.RefuseEviction
+	c := &ownClient{dialer: a.OpenDialer(dialTimeout), skipVerify: a.SkipsVerify()}
+	switch {
+	case a.cluster:
+		c.nodes = redisconn.NewCluster(&o, refuseEviction)
+		c.UniversalClient, c.closer = c.nodes.ClusterClient, c.nodes
+	case a.master != "":
+		sentinels := redisconn.NewSentinels(&o, c.dialer)
+		c.UniversalClient, c.closer = sentinels.Client, sentinels
+	default:
+		client := goredis.NewClient(o.Simple())
+		c.UniversalClient, c.closer = client, client
 	}
-	client := goredis.NewUniversalClient(&o)
-	return &ownClient{client, a.OpenDialer(dialTimeout, func(ctx context.Context, name string) error { return probe(ctx, client, name) })}
+	return c
 }
 
 // ownClient is the client that the opener made.
 type ownClient struct {
 	goredis.UniversalClient
-	dialer *dialer.Dialer
+	nodes      *redisconn.Cluster // nil without a Cluster
+	closer     io.Closer
+	dialer     *dialer.Dialer
+	skipVerify bool
 }
 
 func (c *ownClient) Close() error {
 	defer c.dialer.Close()
-	return c.UniversalClient.Close()
+	return c.closer.Close()
 }
 
 // send sends the requests of a call. replicaErr is the error if too few replicas have what was
 // granted.
 func (s *store) send(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) (replicaErr error) {
 	began := clock.Mono()
-	if s.replicas.of > 0 && slices.ContainsFunc(claims, func(c *driver.Claim) bool { return c.Op != driver.Free }) {
-		replicaErr = s.sendReplicated(ctx, claims, requests)
-	} else {
-		s.sendTo(ctx, s.client, claims[0].Op, requests)
+	wait := s.replicas.of > 0 && slices.ContainsFunc(claims, func(c *driver.Claim) bool { return c.Op != driver.Free })
+	if s.nodes != nil || s.masters != nil && wait {
+		return s.sendToMasters(ctx, claims, wait, requests)
 	}
+	replicaErr = s.sendTo(ctx, target{s.pool, s.client}, claims[0].Op, wait, requests)
 	if err := requests[0].Err(); err != nil && s.pool == nil && !redisconn.Answered(err) && clock.Mono()-began > timeoutAfter {
-		s.replaceConnections(claims[0].Name)
+		s.replaceConnections()
 	}
 	return replicaErr
 }
 
-// sendTo sends requests on connections that the application's commands cannot occupy. client is
-// s.client, or one of its masters.
-func (s *store) sendTo(ctx context.Context, client goredis.UniversalClient, op driver.Op, requests []*redisconn.Request) {
+// target is where requests go: a Pool, or without one a user's client.
+type target struct {
+	pool   *redisconn.Pool
+	client goredis.UniversalClient
+}
+
+// send sends requests on connections that the application's commands cannot occupy.
+func (t target) send(ctx context.Context, op driver.Op, requests []*redisconn.Request) {
 	switch {
-	case s.pool != nil && op == driver.Renew:
-		s.pool.Renew(ctx, requests...)
-	case s.pool != nil:
-		s.pool.Send(ctx, requests...)
-	case s.owned != nil:
-		redisconn.Send(ctx, client, requests...)
+	case t.pool == nil:
+		redisconn.SendPipelined(ctx, t.client, requests...)
+	case op == driver.Renew:
+		t.pool.Renew(ctx, requests...)
 	default:
-		redisconn.SendPipelined(ctx, client, requests...)
+		t.pool.Send(ctx, requests...)
 	}
 }

@@ -2,7 +2,6 @@ package redis
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -14,13 +13,9 @@ import (
 // timeoutAfter is how long a request must have gone unanswered for its connection's pool to be replaced.
 const timeoutAfter = 500 * time.Millisecond
 
-// replaceConnections acts on a timeout of a request for a lock. go-redis drops only the connection
+// replaceConnections acts on a timeout on a user's client. go-redis drops only the connection
 // that timed out, and each of the others would cost another renewal.
-func (s *store) replaceConnections(name string) {
-	if s.owned != nil {
-		s.owned.dialer.Replace(s.ServerOf(name))
-		return
-	}
+func (s *store) replaceConnections() {
 	// A dial makes a client ask its Sentinels, and drop its connections if the master has changed. By
 	// itself it listens to one Sentinel, which may have failed with the master.
 	client, ok := redisconn.Unwrap(s.client).(*goredis.Client)
@@ -35,24 +30,4 @@ func (s *store) replaceConnections(name string) {
 			_ = conn.Close()
 		}
 	}()
-}
-
-// probe is the dialer's Probe for the opener's client. With Sentinels it connects to the master
-// that they name now, whichever address is asked for.
-func probe(ctx context.Context, client goredis.UniversalClient, addr string) error {
-	var o goredis.Options
-	switch client := client.(type) {
-	case *goredis.Client:
-		if o = *client.Options(); o.Addr != redisconn.FailoverAddr {
-			return errors.New("the Pool replaces its own connections")
-		}
-	case *goredis.ClusterClient:
-		node, err := client.MasterForKey(ctx, "")
-		if err != nil {
-			return err
-		}
-		o = *node.Options()
-		o.Addr = addr
-	}
-	return redisconn.Probe(ctx, &o)
 }

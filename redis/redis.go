@@ -149,6 +149,7 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	s := &store{
 		client: client, keyspace: keyspace, channels: keyspace.Internal() + "wake:",
 		replicas: replicas{o.Replicas, o.ReplicaTimeout}, owned: owned,
+		unsafe: redisconn.UnsafeSettings(o.AllowEviction, owned != nil && owned.skipVerify),
 	}
 	if owned == nil {
 		if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {
@@ -157,7 +158,15 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	}
 	hooked := owned == nil && redisconn.MayHaveHooks(client)
 	s.masters, _ = redisconn.Unwrap(client).(*goredis.ClusterClient)
-	if s.pool = redisconn.NewPool(client, !o.AllowEviction); s.pool != nil {
+	switch {
+	case owned == nil:
+		s.pool = redisconn.NewPool(client, !o.AllowEviction)
+	case owned.nodes != nil:
+		s.nodes = owned.nodes
+	default:
+		s.pool = redisconn.NewOwnPool(client.(*goredis.Client), !o.AllowEviction)
+	}
+	if s.pool != nil {
 		s.client = s.pool.Client()
 	}
 	if err := runWithContext(ctx, func() error { return diagnose(ctx, client, s.handshake(ctx, o, hooked)) }); err != nil {

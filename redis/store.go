@@ -9,6 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -16,7 +17,8 @@ import (
 type store struct {
 	client      goredis.UniversalClient
 	owned       *ownClient             // nil with a user's client
-	pool        *redisconn.Pool        // our own connections; nil if we use the client's
+	pool        *redisconn.Pool        // our own connections to the only master, or nil
+	nodes       *redisconn.Cluster     // our own connections to a Cluster, or nil
 	masters     *goredis.ClusterClient // client, or what it wraps; nil if that is no ClusterClient
 	keyspace    redisconn.Keyspace
 	channels    string // the start of the channels' names
@@ -30,6 +32,7 @@ type store struct {
 	pollOnly    bool                  // waiters get no notifications: raw keys, or the user may not publish
 	evicts      atomic.Pointer[error] // set if the last check found that the server may evict locks
 	contended   contentionCache
+	unsafe      []checkup.Finding // about the settings
 
 	askingSentinels atomic.Bool     // see replaceConnections
 	life            context.Context // ends with Close

@@ -40,7 +40,13 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		})
 	}
 	running.Wait()
-	var all []checkup.Finding
+	all := redisconn.UnsafeSettings(s.o.AllowEviction, s.skipVerify)
+	if s.o.Quarantine == Off {
+		all = append(all, checkup.Finding{
+			Grave: true, What: "quarantine=off is set", Why: "a server that has lost its data votes at once, which allows a second holder",
+			Mend: "remove quarantine=off from the URL",
+		})
+	}
 	var errs []error
 	var first, last time.Duration // of the clocks
 	hosts, seen := make(map[string][]string), false

@@ -17,6 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -26,7 +27,7 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	errs := s.askAll(ctx, func(ctx context.Context, n *node) error { return n.open(ctx) })
-	var down []error
+	var down, refused []error
 	var waits []time.Duration
 	runs, samples := make(map[string]string), make([]sample, len(s.nodes))
 	for i, n := range s.nodes {
@@ -37,6 +38,9 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		case errors.Is(err, driver.ErrUnavailable):
 			down = append(down, fmt.Errorf("%s: %w", n.addr, err))
 			continue
+		case errors.Is(err, lock.ErrRefused):
+			refused = append(refused, fmt.Errorf("%s: %w", n.addr, err))
+			continue
 		case err != nil:
 			return fmt.Errorf("%s: %w", n.addr, err)
 		}
@@ -46,6 +50,13 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		}
 		runs[run], samples[i] = n.addr, seen
 		waits = append(waits, wait)
+	}
+	if len(refused) > 0 {
+		var attempts []errclass.Attempt
+		for _, err := range slices.Concat(refused, down) {
+			attempts = append(attempts, errclass.Attempt{Err: err})
+		}
+		return errclass.Login(attempts...)
 	}
 	if len(down) == len(s.nodes) {
 		return fmt.Errorf("%w: none of the %d servers is reachable: %w", driver.ErrUnavailable, len(down), errors.Join(append(down, ctx.Err())...))

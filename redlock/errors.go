@@ -18,7 +18,7 @@ func (n *node) classifyError(err error) error {
 }
 
 // errReplica is temporary, since a switchover passes through it. Only Open refuses a replica.
-var errReplica = errors.New("the server is a replica: Redlock needs independent masters")
+var errReplica = fmt.Errorf("%w: Redlock needs independent masters", redisconn.ErrReplica)
 
 // quorumError returns one error for all servers' errors. It is ErrUnavailable unless all are
 // permanent, and leave no majority.

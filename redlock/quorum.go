@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 )
 
@@ -132,7 +133,11 @@ func (s *store) askMajority(ctx context.Context, ask func(context.Context, *node
 	if len(s.nodes)-len(failed) >= s.quorum {
 		return nil
 	}
-	return errors.Join(failed...)
+	err := errors.Join(failed...)
+	if errors.Is(err, driver.ErrUnavailable) && (errors.Is(err, lock.ErrRefused) || errors.Is(err, driver.ErrUnsupported)) {
+		return s.quorumError("no majority has answered", failed)
+	}
+	return err
 }
 
 // maxServers is the number of bits in vote.yes.

@@ -52,7 +52,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		return nil, err
 	}
 	var clients []*goredis.Client
-	dialer := access.OpenDialer(dialTimeout, nil) // each Pool replaces its own connections
+	dialer := access.OpenDialer(dialTimeout)
 	closeAll := func() error {
 		defer dialer.Close()
 		var errs []error
@@ -71,6 +71,6 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, closeAll())
 	}
-	s.owned = closeAll
+	s.owned, s.skipVerify = closeAll, access.SkipsVerify()
 	return s, nil
 }

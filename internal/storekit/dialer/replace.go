@@ -2,6 +2,7 @@ package dialer
 
 import (
 	"context"
+	"net"
 	"time"
 
 	"github.com/interlock-go/lock/internal/base/await"
@@ -68,4 +69,20 @@ func (d *Dialer) find(name string, match func(*conn) bool) (found []*conn) {
 		}
 	}
 	return found
+}
+
+// Origin returns the Dialer that made c, and the host:port to which c belongs. The Dialer is nil
+// if none did.
+func Origin(c net.Conn) (d *Dialer, name string) {
+	if own := unwrap(c); own != nil {
+		return own.dialer, own.name
+	}
+	return nil, ""
+}
+
+// Disconnect closes the connections to name at once, for a server that must not be used any more.
+func (d *Dialer) Disconnect(name string) {
+	for _, c := range d.find(name, func(*conn) bool { return true }) {
+		closeConn(c)
+	}
 }

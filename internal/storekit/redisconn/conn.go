@@ -5,41 +5,41 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
-
-	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
-
-// ctxPoll is how often a request that waits for its reply checks whether ctx has ended.
-const ctxPoll = 25 * time.Millisecond
 
 // conn is one connection of a Pool, with a go-redis client that speaks the protocol on it and
 // never dials.
 type conn struct {
+	raw     net.Conn
+	opened  time.Time
 	client  *goredis.Client
-	socket  *ctxConn
+	socket  *socket
 	hooks   int       // how many of the user's hooks client has
-	serial  uint64    // order in which the Pool began to connect
 	used    time.Time // of the last reply
-	stale   bool      // the process was frozen
 	refused bool      // the server could not serve the last request
 }
 
-// connect dials and logs in, with the user's hooks and callbacks, which may ignore ctx.
-func connect(ctx context.Context, o goredis.Options, hooks []goredis.Hook, refuseEviction bool) (*conn, error) {
-	raw, err := dialWithHooks(ctx, &o, hooks)
-	if err != nil {
-		return nil, err
-	}
-	c := &conn{socket: &ctxConn{Conn: raw, ctx: ctx}}
-	defer context.AfterFunc(ctx, func() { _ = c.socket.Close() })()
-	o.Dialer = func(context.Context, string, string) (net.Conn, error) { return c.socket, nil }
+// ErrReplica says that a new connection has reached a replica.
+var ErrReplica = errors.New("the server is a replica")
+
+// loginChecks says what a new connection must prove. All checks share one round trip.
+type loginChecks struct {
+	eviction bool // the server evicts no keys
+	serves   bool // it runs scripts now
+	master   bool // with serves: it is no replica
+	rights   bool // with serves: the user may run scripts
+}
+
+// login logs in on raw, with the user's callbacks, which may ignore ctx. If that fails, it closes raw.
+func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChecks) (*conn, error) {
+	c := &conn{raw: raw, opened: time.Now(), socket: newSocket(ctx, raw)}
+	defer context.AfterFunc(ctx, c.interrupt)()
+	o.Dialer = c.socket.dial
 	onConnect, ready := o.OnConnect, false
 	o.OnConnect = func(ctx context.Context, cn *goredis.Conn) (err error) {
 		if onConnect != nil {
@@ -49,45 +49,59 @@ func connect(ctx context.Context, o goredis.Options, hooks []goredis.Hook, refus
 		return err
 	}
 	c.client = goredis.NewClient(&o)
-	// go-redis logs in before its first command, whose own error reply does not matter.
-	if refuseEviction {
-		var info string
-		info, err = c.client.Info(ctx, "memory").Result()
-		if refusal := CheckEviction(info); refusal != nil {
-			ready, err = false, refusal
-		}
-	} else {
-		err = c.client.Ping(ctx).Err()
+	// go-redis logs in before its first command, which the user need not have the right to.
+	first := goredis.NewStringCmd(ctx, "ping")
+	if checks.eviction {
+		first = goredis.NewStringCmd(ctx, "info", "memory")
 	}
-	if !ready || c.socket.closed.Load() {
-		dialer.Avoid(raw)
-		c.close()
-		return nil, cmp.Or(err, net.ErrClosed)
+	hello, script := goredis.NewMapStringInterfaceCmd(ctx, "hello"), goredis.NewCmd(ctx, "eval", "return 1", 0)
+	cmds := []goredis.Cmder{first}
+	if checks.serves {
+		cmds = append(cmds, hello, script)
+	}
+	switch err := c.pipeline(ctx, cmds); {
+	case !ready || c.socket.closed.Load() || isReply(err, "NOAUTH"):
+		return c.unless(cmp.Or(err, net.ErrClosed))
+	case checks.master && hello.Val()["role"] == "replica":
+		return c.unless(ErrReplica)
+	}
+	if err := script.Err(); err != nil && (!Answered(err) || turnedAway(err) || checks.rights && isReply(err, "NOPERM")) {
+		return c.unless(err)
 	}
 	c.used = time.Now()
+	return c.unless(CheckEviction(first.Val()))
+}
+
+// unless returns c if err is nil, and otherwise closes it.
+func (c *conn) unless(err error) (*conn, error) {
+	if err != nil {
+		c.close()
+		return nil, err
+	}
 	return c, nil
 }
 
-// checkMaster returns an error if the server cannot take over from a working connection: it is a
-// replica, is still loading, or wants a password.
-func (c *conn) checkMaster(ctx context.Context) error {
-	if _, role := Hello(ctx, c.client); role == "replica" {
-		return errors.New("the server is a replica")
-	}
-	if err := c.client.Eval(ctx, "return 1", nil).Err(); !Answered(err) || turnedAway(err) {
-		return err
-	}
-	return nil
+func (c *conn) pipeline(ctx context.Context, cmds []goredis.Cmder) error {
+	_, err := c.client.Pipelined(ctx, func(p goredis.Pipeliner) error { return p.BatchProcess(ctx, cmds...) })
+	return err
 }
 
-// Probe returns nil if a new connection with these options reaches a master that can serve.
-func Probe(ctx context.Context, o *goredis.Options) error {
-	c, err := connect(ctx, Lean(o), nil, false)
-	if err != nil {
-		return err
+// resume waits for the late replies, and reports whether c can be used again. go-redis has given the
+// connection up, so it gets a new client. The connection is still logged in, and the password may
+// no longer be valid, so that client has no login, and the socket itself answers its greeting.
+func (c *conn) resume(o goredis.Options) bool {
+	if !c.socket.drain() {
+		return false
 	}
-	defer c.close()
-	return c.checkMaster(ctx)
+	_ = c.client.Close()
+	c.socket = newSocket(context.Background(), c.raw)
+	o.Dialer, o.OnConnect, o.CredentialsProvider, o.CredentialsProviderContext = c.socket.dial, nil, nil, nil
+	o.Username, o.Password, o.ClientName, o.DB = "", "", "", 0
+	c.client, c.hooks, c.used = goredis.NewClient(&o), 0, time.Now()
+	c.socket.offline = true
+	_ = c.client.Ping(context.Background()) // if a Limiter rejects it, the server gets the greeting later
+	c.socket.offline = false
+	return !c.socket.closed.Load()
 }
 
 func dialWithHooks(ctx context.Context, o *goredis.Options, hooks []goredis.Hook) (net.Conn, error) {
@@ -113,7 +127,7 @@ func (commandHook) DialHook(next goredis.DialHook) goredis.DialHook { return nex
 // isOpen reports whether an idle connection can take a request: the server or a proxy may have
 // closed it. A connection that was just used skips the system call.
 func (c *conn) isOpen() bool {
-	idle, raw := time.Since(c.used), c.socket.Conn
+	idle, raw := time.Since(c.used), c.raw
 	if idle < time.Millisecond {
 		return true
 	}
@@ -130,48 +144,12 @@ func (c *conn) isOpen() bool {
 	return timedOut(err)
 }
 
+// interrupt ends any read or write. Unlike the other methods, it may be called while c is in use.
+func (c *conn) interrupt() { _ = c.raw.Close() }
+
 func (c *conn) close() {
 	_ = c.client.Close()
-	_ = c.socket.Close()
-}
-
-// ctxConn is a connection whose Read returns when the ctx of the current request ends.
-type ctxConn struct {
-	net.Conn
-	ctx      context.Context
-	deadline time.Time   // the read deadline that go-redis has set
-	closed   atomic.Bool // go-redis closes it after a network error and after READONLY
-}
-
-func (c *ctxConn) Read(p []byte) (int, error) {
-	for {
-		next := time.Now().Add(ctxPoll)
-		last := !c.deadline.IsZero() && c.deadline.Before(next)
-		if last {
-			next = c.deadline
-		}
-		if err := c.Conn.SetReadDeadline(next); err != nil {
-			return 0, err
-		}
-		n, err := c.Conn.Read(p)
-		if n > 0 || last || !errors.Is(err, os.ErrDeadlineExceeded) || c.ctx.Err() != nil {
-			return n, err
-		}
-	}
-}
-
-func (c *ctxConn) SetReadDeadline(t time.Time) error { c.deadline = t; return nil }
-
-func (c *ctxConn) SetDeadline(t time.Time) error {
-	c.deadline = t
-	return c.SetWriteDeadline(t)
-}
-
-func (c *ctxConn) Close() error {
-	if c.closed.Swap(true) {
-		return nil
-	}
-	return c.Conn.Close()
+	c.interrupt()
 }
 
 // Lean returns the options for a client of our own to the server of a user's client. It sends

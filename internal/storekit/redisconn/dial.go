@@ -13,9 +13,9 @@ import (
 )
 
 // OpenDialer makes the Dialer for all clients of a, which the caller closes after them. timeout
-// is the default for a dial, without its DNS lookup. probe may be nil.
-func (a *Access) OpenDialer(timeout time.Duration, probe func(ctx context.Context, name string) error) *dialer.Dialer {
-	a.dialer = dialer.New(dialer.Config{Timeout: cmp.Or(max(a.tuning.DialTimeout, 0), timeout), Probe: probe})
+// is the default for a dial, without its DNS lookup.
+func (a *Access) OpenDialer(timeout time.Duration) *dialer.Dialer {
+	a.dialer = dialer.New(dialer.Config{Timeout: cmp.Or(max(a.tuning.DialTimeout, 0), timeout)})
 	return a.dialer
 }
 

@@ -45,7 +45,7 @@ func TestCertificateOfALearnedAddress(t *testing.T) {
 		a := ParseAccess(u, "rediss")
 		a.TLS.RootCAs = x509.NewCertPool()
 		a.TLS.RootCAs.AddCert(signed)
-		t.Cleanup(a.OpenDialer(time.Minute, nil).Close)
+		t.Cleanup(a.OpenDialer(time.Minute).Close)
 		conn, err := a.dial(t.Context(), "tcp", server.Addr().(*net.TCPAddr).String(), time.Minute)
 		if err == nil {
 			conn.Close()

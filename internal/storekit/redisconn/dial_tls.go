@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 // unchecked makes go-redis skip its check for a closed connection.
@@ -46,6 +48,14 @@ func (s *secure) SyscallConn() (syscall.RawConn, error) {
 	return s.raw.SyscallConn()
 }
 
+// tlsError is a failed handshake on raw, which is closed.
+type tlsError struct {
+	error
+	raw net.Conn
+}
+
+func (e *tlsError) Unwrap() error { return e.error }
+
 func (a *Access) dialTLS(ctx context.Context, network, addr, serverName string, timeout time.Duration) (net.Conn, error) {
 	raw, err := a.dialer.Dial(ctx, network, addr)
 	if err != nil {
@@ -57,8 +67,9 @@ func (a *Access) dialTLS(ctx context.Context, network, addr, serverName string, 
 	config.ServerName = serverName
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
+		dialer.Avoid(raw)
 		raw.Close()
-		return nil, err
+		return nil, &tlsError{err, raw}
 	}
 	return conn, nil
 }

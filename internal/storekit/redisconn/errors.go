@@ -100,13 +100,48 @@ func (b *redactedError) Error() string {
 	return text
 }
 
+func redact(err error) error {
+	if strings.Contains(err.Error(), argsMarker) {
+		return &redactedError{err}
+	}
+	return err
+}
+
 // Explain turns a client's error into one for driver.Answer.Err. It wraps the error, and
 // says whether it can pass by itself, and what to do if not.
 func Explain(err error) error {
-	if reply, ok := errors.AsType[goredis.Error](err); ok {
-		if strings.Contains(reply.Error(), argsMarker) {
-			err = &redactedError{err}
+	if err == nil || errors.Is(err, driver.ErrUnavailable) || errors.Is(err, lock.ErrRefused) || errors.Is(err, driver.ErrUnsupported) {
+		return err
+	}
+	if all, ok := errors.AsType[joinedError](err); ok && fromSentinels(err) {
+		return explainSentinels(all.Unwrap())
+	}
+	return explainOne(err)
+}
+
+type joinedError interface {
+	error
+	Unwrap() []error
+}
+
+// explainSentinels returns one error for those of all Sentinels. An empty reply counts last, since
+// Open takes it for a wrong name.
+func explainSentinels(errs []error) error {
+	var failed, empty []errclass.Attempt
+	for _, err := range errs {
+		a := errclass.Attempt{Err: explainOne(fmt.Errorf("%s: %w", noSentinel, err))}
+		if errors.Is(err, goredis.Nil) {
+			empty = append(empty, a)
+		} else {
+			failed = append(failed, a)
 		}
+	}
+	return errclass.Login(append(failed, empty...)...)
+}
+
+func explainOne(err error) error {
+	if reply, ok := errors.AsType[goredis.Error](err); ok {
+		err = redact(err)
 		hints := serverHints
 		if fromSentinels(err) {
 			hints = sentinelHints
@@ -118,9 +153,10 @@ func Explain(err error) error {
 	return errclass.Classify(err, func(err error) bool { return errors.Is(err, goredis.ErrClosed) })
 }
 
-func fromSentinels(err error) bool {
-	return strings.Contains(err.Error(), "all sentinels specified in configuration are unreachable")
-}
+// noSentinel is how go-redis reports that no Sentinel has named a master.
+const noSentinel = "all sentinels specified in configuration are unreachable"
+
+func fromSentinels(err error) bool { return strings.Contains(err.Error(), noSentinel) }
 
 // IsEmpty reports whether err stands for an empty reply of the server, not of its Sentinels.
 func IsEmpty(err error) bool { return errors.Is(err, goredis.Nil) && !fromSentinels(err) }

@@ -22,5 +22,8 @@ func peek(conn net.Conn) (readable, ok bool) {
 			readable = !errors.Is(err, syscall.EAGAIN)
 		})
 	}
+	if errors.Is(err, net.ErrClosed) {
+		return true, true
+	}
 	return readable, err == nil
 }

@@ -6,31 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/connpool"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 const (
-	// maxAge is how often a Pool replaces its connections, to follow a host name that moves, or
-	// a load balancer that has changed its server.
-	maxAge = dialer.LookupInterval
 	// frozenAfter is how long the process must have stood still for its connections to be dropped:
 	// firewalls may have forgotten them.
 	frozenAfter = time.Minute
-	// suspectAfter is how long a connection that breaks must have been without a reply for the
+	// suspectAfter is how long a connection that fails must have been without a reply for the
 	// others to be replaced too. It is also the least time between two such replacements.
 	suspectAfter = 500 * time.Millisecond
-	// slowConnect is the time to connect above which an unused Pool keeps one connection for
-	// good: the next call might time out before it had another.
-	slowConnect = time.Second
-	// connectTimeout bounds the look-up, dial and login of a connection.
-	connectTimeout = 30 * time.Second
 	// After maxFailures failed attempts to connect in a row, requests fail at once for
 	// redialDelay after each further one.
 	maxFailures = 8
@@ -38,38 +31,29 @@ const (
 )
 
 // Pool is a bounded set of connections to the server of a client, apart from the client's own.
-// It differs from go-redis' pool in three ways. A request returns when its ctx is canceled.
-// Connections are made in the background, so a slow look-up or callback blocks no caller past its
-// deadline. And old connections are closed only once a new one works.
+// Unlike go-redis' pool it follows the rules of package connpool, and a request returns when its ctx
+// is canceled.
 type Pool struct {
 	theirs  *goredis.Client
 	router  *goredis.Client // see Client
 	options goredis.Options // of each conn
 	dialer  *userDialer
 	hooks   func() []goredis.Hook
-	life    context.Context // ends with Close
-	cancel  context.CancelFunc
+	conns   *connpool.Pool[*conn]
+	seeds   []string // of the Cluster, if the server is one of its nodes
 
 	refuseEviction      bool
-	size, maxIdle       int
+	size                int
 	maxAge, maxIdleTime time.Duration
-	active              chan struct{} // semaphore for all requests
-	ordinary            chan struct{} // semaphore for all but renewals, smaller by one
+	ordinary            chan struct{} // semaphore for all but renewals, smaller than size by one
 
-	mu         sync.Mutex
-	idle       []*conn
-	busy       int
-	connecting int
-	changed    chan struct{} // closed when one of the three above changes; nil if nobody waits
-	serial     uint64        // of the latest attempt to connect
-	oldest     uint64        // connections with a lower serial are not used again
-	used       time.Time     // of the last request
-	replacing  bool          // an attempt to replace all connections is under way
-	slow       bool          // the last connection took longer than slowConnect
-	err        error         // of the last attempt to connect
-	attempted  time.Time     // when that attempt ended
-	failures   int           // how many have failed in a row
-	timer      *time.Timer   // calls refresh; nil while the Pool is unused
+	origin atomic.Pointer[dialer.Dialer] // of the connections
+	slow   atomic.Bool                   // the last connection took longer than slowConnect
+
+	mu     sync.Mutex
+	timer  *time.Timer // calls refresh; nil while the Pool is unused
+	woken  time.Time   // when timer was made
+	closed bool
 }
 
 // NewPool returns a Pool with the options, limits and hooks of client. With refuseEviction
@@ -82,20 +66,32 @@ func NewPool(client goredis.UniversalClient, refuseEviction bool) *Pool {
 	if !ok {
 		return nil
 	}
-	o, hooks := Lean(theirs.Options()), hookLoader(theirs)
+	o, hooks := theirs.Options(), hookLoader(theirs)
 	if hooks == nil || o.Addr == FailoverAddr || o.ReadTimeout < 0 || o.WriteTimeout < 0 || o.StreamingCredentialsProvider != nil {
 		return nil
 	}
-	p := &Pool{theirs: theirs, hooks: hooks, refuseEviction: refuseEviction, size: capped(max(o.PoolSize, 1), o.MaxActiveConns)}
-	p.maxIdle, p.maxIdleTime = capped(p.size, o.MaxIdleConns), capped(math.MaxInt64, o.ConnMaxIdleTime)
+	p := NewOwnPool(theirs, refuseEviction)
+	p.hooks = hooks
+	return p
+}
+
+// NewOwnPool is NewPool for a client that was made from a URL, and so has no hooks.
+func NewOwnPool(client *goredis.Client, refuseEviction bool) *Pool {
+	o := Lean(client.Options())
+	p := &Pool{theirs: client, refuseEviction: refuseEviction, size: capped(max(o.PoolSize, 1), o.MaxActiveConns)}
+	p.hooks = func() []goredis.Hook { return nil }
+	p.maxIdleTime = capped(math.MaxInt64, o.ConnMaxIdleTime)
 	p.maxAge = max(min(capped(maxAge, o.ConnMaxLifetime), p.maxIdleTime), redialDelay)
-	p.active, p.ordinary = make(chan struct{}, p.size), make(chan struct{}, max(p.size-1, 1))
+	p.ordinary = make(chan struct{}, max(p.size-1, 1))
+	p.conns = connpool.New(connpool.Config[*conn]{
+		Connect: p.connect, Close: (*conn).close,
+		Size: p.size, Spare: 1, MaxIdle: capped(p.size, o.MaxIdleConns), Pause: redialDelay, MaxFailures: maxFailures,
+	})
 	o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns = 1, 0, 0, 0
-	p.dialer = newUserDialer(theirs.Options())
+	p.dialer = newUserDialer(client.Options())
 	o.ConnMaxIdleTime, o.ConnMaxLifetime, o.Dialer = -1, 0, p.dialer.dial
 	p.options, p.router = o, goredis.NewClient(&o)
 	p.router.AddHook(routeHook{p})
-	p.life, p.cancel = context.WithCancel(context.Background())
 	return p
 }
 
@@ -114,10 +110,8 @@ func (p *Pool) Prompt() bool { return len(p.hooks()) == 0 && p.options.Limiter =
 // Refusal returns an error if the last new connection found that the server evicts keys. Older
 // connections stay in use, for the locks that are held.
 func (p *Pool) Refusal() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if errors.Is(p.err, driver.ErrUnsupported) && p.busy+len(p.idle) > 0 {
-		return p.err
+	if state := p.conns.State(); state.Open > 0 && errors.Is(state.Last.Err, driver.ErrUnsupported) {
+		return state.Last.Err
 	}
 	return nil
 }
@@ -135,10 +129,8 @@ func (p *Pool) send(ctx context.Context, renewal bool, requests []*Request) {
 		c.refused = cannotServe(requests[0].Err())
 		return nil
 	})
-	if err != nil {
-		for _, r := range requests {
-			r.SetErr(err)
-		}
+	for _, r := range requests {
+		r.SetErr(cmp.Or(err, p.doubt(r.Err())))
 	}
 }
 
@@ -155,17 +147,7 @@ func (p *Pool) do(ctx context.Context, renewal bool, f func(context.Context, *co
 		}
 		defer func() { <-p.ordinary }()
 	}
-	if err := enter(ctx, p.active); err != nil {
-		return err
-	}
-	defer func() { <-p.active }()
-	c, err := p.get(ctx)
-	for tries := p.size + 1; err == nil && tries > 0 && (c.stale || !c.isOpen()); tries-- {
-		c.close()
-		c.used = time.Now() // it has cost no request
-		p.put(c)
-		c, err = p.get(ctx)
-	}
+	c, err := p.get(ctx, renewal)
 	if err != nil {
 		return &connectError{err}
 	}
@@ -193,185 +175,70 @@ func enter(ctx context.Context, semaphore chan<- struct{}) error {
 	}
 }
 
-// get returns the first connection that is idle. If there is none it connects, and
-// if that fails, it still waits for the connections that are in use.
-func (p *Pool) get(ctx context.Context) (*conn, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	own := &attempt{}
-	for p.life.Err() == nil {
-		if n := len(p.idle); n > 0 {
-			c := p.idle[n-1]
-			c.stale = time.Since(p.attempted) > frozenAfter // else refresh would have run
-			p.idle = slices.Delete(p.idle, n-1, n)
-			p.busy++
-			return c, nil
-		}
-		switch {
-		case own.pending:
-		case own.err != nil:
-			if p.busy == 0 {
-				return nil, own.err
-			}
-		case p.failures >= maxFailures && !timedOut(p.err) && time.Since(p.attempted) < redialDelay:
-			if p.busy == 0 {
-				return nil, p.err
-			}
-		case p.busy+p.connecting < p.size:
-			own = p.startConnect(false)
-		}
-		if p.changed == nil {
-			p.changed = make(chan struct{})
-		}
-		changed, done := p.changed, ctx.Done()
-		p.mu.Unlock()
-		select {
-		case <-changed:
-		case <-done:
-		}
-		p.mu.Lock()
-		if ctx.Err() != nil {
-			return nil, fmt.Errorf("no connection to %s: %w", p.options.Addr, cmp.Or(p.err, ctx.Err()))
-		}
+// get returns a connection that is not known to be closed, which must be passed to put.
+func (p *Pool) get(ctx context.Context, renewal bool) (*conn, error) {
+	c, err := p.conns.Get(ctx, renewal)
+	for tries := p.size + 1; err == nil && tries > 0 && (p.wasFrozen(c) || !c.isOpen()); tries-- {
+		p.conns.Drop(c)
+		c, err = p.conns.Get(ctx, renewal)
 	}
-	return nil, goredis.ErrClosed
+	switch {
+	case errors.Is(err, connpool.ErrClosed):
+		return nil, goredis.ErrClosed
+	case err == nil || ctx.Err() == nil:
+		return c, err
+	}
+	if last := p.conns.State().Last.Err; last != nil { // it may be long ago, so it decides nothing
+		return nil, fmt.Errorf("no connection to %s: %v", p.options.Addr, last)
+	}
+	return nil, fmt.Errorf("no connection to %s: %w", p.options.Addr, err)
 }
 
-// put takes c back. If c timed out or its server cannot serve, the other connections are
-// replaced, since each of them might cost a renewal too.
+// wasFrozen reports whether the process has stood still while c was idle: otherwise refresh would
+// have tried to connect.
+func (p *Pool) wasFrozen(c *conn) bool {
+	return p.seeds == nil && time.Since(c.used) > frozenAfter && time.Since(p.conns.State().Last.Ended) > frozenAfter
+}
+
+// put takes c back, after its late replies if there are any. If c timed out or its server cannot
+// serve, all connections are replaced, since each of them might cost a renewal too.
 func (p *Pool) put(c *conn) {
-	now := time.Now()
-	suspect := c.refused || c.socket.closed.Load() && now.Sub(c.used) > suspectAfter
-	if c.refused {
-		dialer.Avoid(c.socket.Conn)
+	now, late, closed := time.Now(), c.socket.late, c.socket.closed.Load()
+	suspect := c.refused || (late || closed) && now.Sub(c.used) > suspectAfter
+	if c.refused || late && now.Sub(c.socket.sent) >= suspectAfter {
+		dialer.Avoid(c.raw)
 	}
 	c.used, c.refused = now, false
-	p.mu.Lock()
-	if suspect && now.Sub(p.attempted) > suspectAfter && p.life.Err() == nil {
-		p.replace()
+	if suspect && now.Sub(p.conns.State().Last.Ended) > suspectAfter {
+		p.conns.Replace()
 	}
-	p.busy--
-	p.used = c.used
-	p.idle = append(p.idle, c)
-	p.pruneAndUnlock()
-}
-
-// pruneAndUnlock closes the idle connections that are broken, replaced or over the limits, and
-// wakes the callers of get.
-func (p *Pool) pruneAndUnlock() {
-	var unwanted []*conn
-	room := p.size - p.busy
-	if p.changed != nil {
-		close(p.changed)
-		p.changed = nil
-	} else {
-		room = min(room, p.maxIdle)
-	}
-	room = max(room, 1) // a replacement may arrive while all others are in use
-	p.idle = slices.DeleteFunc(p.idle, func(c *conn) bool {
-		if room == 0 || c.serial < p.oldest || c.socket.closed.Load() {
-			unwanted = append(unwanted, c)
-			return true
-		}
-		room--
-		return false
-	})
-	p.mu.Unlock()
-	for _, c := range unwanted {
-		c.close()
-	}
-}
-
-// attempt is the outcome of startConnect, guarded by Pool.mu.
-type attempt struct {
-	pending bool
-	err     error
-}
-
-// replace supersedes all connections, once a new one works. p.mu is held.
-func (p *Pool) replace() {
-	if !p.replacing {
-		p.replacing = true
-		p.startConnect(true)
-	}
-}
-
-// startConnect adds a connection in the background. With replace, it supersedes all older ones.
-// p.mu is held.
-func (p *Pool) startConnect(replace bool) *attempt {
-	p.serial++
-	a, serial, began := &attempt{pending: true}, p.serial, time.Now()
-	if !replace {
-		p.connecting++
-		p.used = began
-	}
-	if p.timer == nil {
-		p.timer = time.AfterFunc(p.maxAge, p.refresh)
-	}
-	finish := func(c *conn, err error) {
-		p.mu.Lock()
-		if replace {
-			p.replacing = false
-		} else {
-			p.connecting--
-		}
-		a.pending, a.err, p.err, p.attempted = false, err, err, time.Now()
-		p.failures++
-		if err == nil {
-			c.serial, p.slow, p.failures = serial, time.Since(began) > slowConnect, 0
-			p.idle = append(p.idle, c)
-			if replace {
-				p.oldest = max(p.oldest, serial)
+	switch {
+	case late:
+		p.conns.Abandon(c, c.interrupt)
+		go func() {
+			if c.resume(p.options) {
+				p.conns.Put(c)
+			} else {
+				p.conns.Drop(c)
 			}
-		}
-		if replace && p.timer != nil && p.life.Err() == nil {
-			p.timer.Reset(p.maxAge)
-		}
-		p.pruneAndUnlock()
+		}()
+	case closed:
+		p.conns.Drop(c)
+	default:
+		p.conns.Put(c)
 	}
-	go func() {
-		ctx, cancel := context.WithTimeout(p.life, connectTimeout)
-		defer cancel()
-		stop := context.AfterFunc(ctx, func() { finish(nil, errConnectTimeout) }) // a callback may never return
-		c, err := connect(ctx, p.options, p.hooks(), p.refuseEviction)
-		if err == nil && replace {
-			if err = c.checkMaster(ctx); err != nil {
-				dialer.Avoid(c.socket.Conn)
-				c.close()
-			}
-		}
-		if stop() {
-			finish(c, err)
-		} else if err == nil {
-			c.close()
-		}
-	}()
-	return a
-}
-
-var errConnectTimeout = fmt.Errorf("connect timed out after %v", connectTimeout)
-
-// refresh replaces all connections by a new one, or closes them if the Pool is unused.
-func (p *Pool) refresh() {
-	p.mu.Lock()
-	if p.life.Err() == nil && (p.slow || p.busy+p.connecting > 0 || time.Since(p.used) < p.maxIdleTime) {
-		p.replace()
-	} else {
-		p.oldest, p.timer = p.serial+1, nil
-	}
-	p.pruneAndUnlock()
 }
 
 // Close closes the idle connections now, and the others when their requests end.
 func (p *Pool) Close() error {
-	p.cancel()
-	p.dialer.Close()
 	p.mu.Lock()
-	p.oldest = p.serial + 1
+	p.closed = true
 	if p.timer != nil {
 		p.timer.Stop()
 	}
-	p.pruneAndUnlock()
+	p.mu.Unlock()
+	p.conns.Close()
+	p.dialer.Close()
 	return p.router.Close()
 }
 
@@ -395,15 +262,18 @@ func (routeHook) DialHook(next goredis.DialHook) goredis.DialHook { return next 
 
 func (h routeHook) ProcessHook(goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
-		return h.pool.do(ctx, false, func(ctx context.Context, c *conn) error { return c.client.Process(ctx, cmd) })
+		return h.pool.do(ctx, false, func(ctx context.Context, c *conn) error { return h.pool.doubt(c.client.Process(ctx, cmd)) })
 	}
 }
 
 func (h routeHook) ProcessPipelineHook(goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []goredis.Cmder) error {
 		return h.pool.do(ctx, false, func(ctx context.Context, c *conn) error {
-			_, err := c.client.Pipelined(ctx, func(p goredis.Pipeliner) error { return p.BatchProcess(ctx, cmds...) })
-			return err
+			err := c.pipeline(ctx, cmds)
+			for _, cmd := range cmds {
+				cmd.SetErr(h.pool.doubt(cmd.Err()))
+			}
+			return h.pool.doubt(err)
 		})
 	}
 }

@@ -1,15 +1,20 @@
 package redisconn
 
 import (
+	"cmp"
+	"net"
+	"strings"
+
 	goredis "github.com/redis/go-redis/v9"
 )
 
 // A ClusterClient follows redirections, but cannot send a WAIT along. This file is for requests
-// that go to one node's client for that reason.
+// that go to one node's client or Pool.
 
 // Redirects returns the requests that a Cluster has redirected, by the address of their node. Each
-// comes after an ASKING, which a node that still imports the hash slot requires.
-func Redirects(requests []*Request) map[string][]*Request {
+// comes after an ASKING, which a node that still imports the hash slot requires. from is the
+// address of the node that has answered.
+func Redirects(from string, requests []*Request) map[string][]*Request {
 	byNode := make(map[string][]*Request)
 	for _, r := range requests {
 		if r.Err() == nil {
@@ -21,6 +26,10 @@ func Redirects(requests []*Request) map[string][]*Request {
 		}
 		if !ok {
 			continue
+		}
+		if i := strings.LastIndexByte(addr, ':'); i >= 0 { // IPv6 comes without brackets, and the same host as ""
+			same, _, _ := net.SplitHostPort(from)
+			addr = net.JoinHostPort(cmp.Or(strings.Trim(addr[:i], "[]"), same), addr[i+1:])
 		}
 		if r.source != nil { // ASKING would not cover a second attempt
 			r.Args()[0], r.Args()[1] = "eval", r.source

@@ -119,7 +119,10 @@ func send(ctx context.Context, client goredis.UniversalClient, mode sendMode, re
 // the node may have died. By itself it does so once a minute, and when a node says that a slot
 // has moved.
 func Missed(ctx context.Context, client goredis.UniversalClient, err error) {
-	if err == nil || Answered(err) && !goredis.HasErrorPrefix(err, "MOVED") {
+	if err == nil {
+		return
+	}
+	if _, noConn := errors.AsType[*connectError](err); !noConn && Answered(err) && !isReply(err, "MOVED", "READONLY") {
 		return
 	}
 	if cluster, ok := Unwrap(client).(*goredis.ClusterClient); ok {

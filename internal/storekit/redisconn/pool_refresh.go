@@ -1,0 +1,55 @@
+package redisconn
+
+import (
+	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
+)
+
+const (
+	// maxAge is how often a Pool replaces its connections, to follow a host name that moves, or
+	// a load balancer that has changed its server.
+	maxAge = dialer.LookupInterval
+	// slowConnect is the time to connect above which an unused Pool keeps one connection for
+	// good: the next call might time out before it had another.
+	slowConnect = time.Second
+	// recheckAfter is the time until the next refresh if one has replaced nothing.
+	recheckAfter = time.Second
+)
+
+// startRefresh ends the rest of an unused Pool.
+func (p *Pool) startRefresh() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.timer == nil && !p.closed {
+		p.timer, p.woken = time.AfterFunc(min(p.maxAge, maxAge), p.refresh), time.Now()
+	}
+}
+
+// refresh replaces all connections by a new one, or closes them if the Pool is unused.
+func (p *Pool) refresh() {
+	next, state := min(p.maxAge, recheckAfter), p.conns.State()
+	p.mu.Lock()
+	unused := min(time.Since(state.Returned), time.Since(p.woken)) >= p.maxIdleTime
+	p.mu.Unlock()
+	unused = unused && !p.slow.Load() && state.Open+state.Connecting == state.Idle
+	if unused {
+		p.conns.CloseIdle(0, func(*conn) bool { return true })
+	} else if p.isDue(state.Last.Ended) && p.conns.Replace() && p.seeds == nil {
+		next = p.maxAge
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if state = p.conns.State(); p.closed || unused && state.Open+state.Connecting == 0 {
+		p.timer = nil
+	} else {
+		p.timer.Reset(next)
+	}
+}
+
+// isDue reports whether refresh replaces the connections. A Cluster may have many nodes, and they
+// redirect what is not theirs, so there it takes a reason.
+func (p *Pool) isDue(attempted time.Time) bool {
+	return p.seeds == nil || p.Refusal() != nil && time.Since(attempted) >= maxAge ||
+		p.conns.Any(func(c *conn) bool { return dialer.Moved(c.raw) || time.Since(c.opened) >= p.maxAge })
+}

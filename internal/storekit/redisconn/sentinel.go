@@ -1,0 +1,135 @@
+package redisconn
+
+import (
+	"context"
+	"errors"
+	"net"
+	"regexp"
+	"strings"
+	"sync"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
+)
+
+// masterNetwork tells a dial of the master from one of a Sentinel: go-redis passes it through.
+const masterNetwork = "master"
+
+// Sentinels is a client of the master that Sentinels name, which can have a Pool. go-redis' failover
+// client only finds the master for it.
+type Sentinels struct {
+	*goredis.Client
+	finder *goredis.Client
+	dialer *dialer.Dialer
+	dial   dialer.DialFunc
+	addrs  []string // of the URL
+	name   string   // of the master
+
+	mu     sync.Mutex
+	master string          // its address
+	dialed map[string]bool // the Dialer's names for that address
+}
+
+// NewSentinels returns a client with options from Access.Options, whose Dialer is d.
+func NewSentinels(o *goredis.UniversalOptions, d *dialer.Dialer) *Sentinels {
+	s := &Sentinels{dialer: d, dial: o.Dialer, addrs: o.Addrs, name: o.MasterName}
+	failover, plain := o.Failover(), o.Simple()
+	failover.Dialer, plain.Dialer, plain.Addr = s.dialForFinder, s.dialMaster, FailoverAddr
+	s.finder, s.Client = goredis.NewFailoverClient(failover), goredis.NewClient(plain)
+	return s
+}
+
+// Close closes the connections to the Sentinels too.
+func (s *Sentinels) Close() error { return errors.Join(s.Client.Close(), s.finder.Close()) }
+
+// dialMaster asks the Sentinels, if need be at each address of their names.
+func (s *Sentinels) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) {
+	var attempts []errclass.Attempt
+	for rounds := 1; len(attempts) < rounds; {
+		conn, err := s.finder.Options().Dialer(ctx, masterNetwork, FailoverAddr)
+		if err == nil || !fromSentinels(err) {
+			return conn, err
+		}
+		attempts = append(attempts, errclass.Attempt{Err: Explain(err)})
+		for _, addr := range s.addrs {
+			rounds = max(rounds, len(s.dialer.Addrs(addr)))
+		}
+	}
+	return nil, errclass.Doubt(s.dialer, errclass.Login(attempts...))
+}
+
+func (s *Sentinels) dialForFinder(ctx context.Context, network, addr string) (net.Conn, error) {
+	if network == masterNetwork {
+		s.setMaster(addr)
+	}
+	conn, err := s.dial(ctx, "tcp", addr)
+	switch {
+	case err != nil:
+		return nil, err
+	case network != masterNetwork:
+		return &sentinelConn{Conn: conn, sentinels: s}, nil
+	case !s.adopt(conn, addr):
+		_ = conn.Close()
+		return nil, errors.New("the Sentinels have just named another master")
+	}
+	return conn, nil
+}
+
+// adopt notes a new connection to addr, and reports whether that is still the master.
+func (s *Sentinels) adopt(conn net.Conn, addr string) bool {
+	_, name := dialer.Origin(conn)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if addr == s.master {
+		s.dialed[name] = true
+	}
+	return addr == s.master
+}
+
+// setMaster closes the connections to a former master, even if the new one cannot be reached: the
+// former may still accept writes.
+func (s *Sentinels) setMaster(addr string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if addr != s.master {
+		for name := range s.dialed {
+			s.dialer.Disconnect(name)
+		}
+		s.master, s.dialed = addr, make(map[string]bool)
+	}
+}
+
+// switchMessage matches a Sentinel's announcement: the master's name, its old address and its new.
+var switchMessage = regexp.MustCompile(`\+switch-master\r\n\$\d+\r\n(\S+) \S+ \d+ (\S+) (\d+)\r\n`)
+
+// maxSwitchMessage allows for two host names of the greatest length.
+const maxSwitchMessage = 1 << 10
+
+// sentinelConn is a connection to a Sentinel. go-redis subscribes to its announcements, but has no
+// callback for them, so they are read as they pass.
+type sentinelConn struct {
+	net.Conn
+	sentinels *Sentinels
+	tail      string // may be the start of an announcement
+}
+
+func (c *sentinelConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	text := c.tail + string(p[:n])
+	for _, m := range switchMessage.FindAllStringSubmatch(text, -1) {
+		if m[1] == c.sentinels.name {
+			c.sentinels.setMaster(net.JoinHostPort(m[2], m[3]))
+		}
+		_, text, _ = strings.Cut(text, m[0])
+	}
+	c.tail = text[max(len(text)-maxSwitchMessage, 0):]
+	return n, err
+}
+
+// Close puts the address last: go-redis keeps the connections of a Sentinel that serves it.
+func (c *sentinelConn) Close() error {
+	dialer.Avoid(c.Conn)
+	return c.Conn.Close()
+}
