@@ -189,7 +189,9 @@ func (p *claimState) handleAcquire(ctx context.Context, st *store, c *driver.Cla
 		c.State = driver.Queued
 	}
 	first := parseRecord(v.first)
-	c.Holder, c.Left = first.owner, first.ttl
+	if c.Holder, c.Left = first.owner, first.ttl; first.waits {
+		c.Holder = ""
+	}
 	if c.Again = pollInterval; v.first.CreateRevision != v.last.CreateRevision { // it is not the next
 		c.Again += time.Duration(v.keys) * pollDelayPerKey
 	}

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,10 @@ func (f *findings) denied(err error, what, command string) bool {
 	return true
 }
 
+func (f *findings) foreign(endpoint string) {
+	f.add(true, endpoint+" belongs to a different cluster than another endpoint", "a program that reaches only that cluster when it starts can get a lock that is held", "list only members of one cluster")
+}
+
 // isDenied compares text, because the maintenance service does not use the usual error code.
 func isDenied(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), ": permission denied")
@@ -38,6 +43,11 @@ func isDenied(err error) bool {
 // Checkup implements [checkup.Patient]. It writes no key and grants no lease.
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	var f findings
+	if st.own != nil {
+		if st.own.checkClusters(ctx, &f); st.pin.ID() == "" && len(f) > 0 {
+			return f, nil
+		}
+	}
 	if err := st.checkMembers(ctx, &f); err != nil {
 		return f, classifyError(err)
 	}
@@ -50,6 +60,19 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	}
 	err := st.checkAlarms(ctx, &f)
 	return f, classifyError(err)
+}
+
+// checkClusters reports the endpoints that a Locker skips although they answer.
+func (c *connector) checkClusters(ctx context.Context, f *findings) {
+	ctx, cancel := context.WithTimeout(ctx, loginTime+time.Second)
+	defer cancel()
+	for i, v := range c.survey(ctx, false) {
+		if endpoint := c.routes[i].endpoint; v.mixed || v.id != "" && v.id != c.pin.ID() {
+			f.foreign(endpoint)
+		} else if v.denied {
+			f.add(true, endpoint+" refuses a client that another server accepts", "it has other TLS settings, or belongs to a different cluster", "compare its settings, and list only members of one cluster")
+		}
+	}
 }
 
 func (st *store) checkMembers(ctx context.Context, f *findings) error {
@@ -80,7 +103,7 @@ func (st *store) checkMembers(ctx context.Context, f *findings) error {
 			return nil
 		case err != nil: // reported with its member
 		case status.Header.ClusterId != list.Header.ClusterId:
-			f.add(true, endpoint+" belongs to a different cluster than another endpoint", "each cluster can grant the same lock", "list only members of one cluster")
+			f.foreign(endpoint)
 		default:
 			statuses[status.Header.MemberId] = status
 		}
@@ -91,12 +114,8 @@ func (st *store) checkMembers(ctx context.Context, f *findings) error {
 	return nil
 }
 
-// endpoints avoids the client's list, which is empty for a moment during a reconnect.
 func (st *store) endpoints() []string {
-	switch {
-	case st.own != nil:
-		return st.own.config.Endpoints
-	case st.leaseClient == nil:
+	if st.leaseClient == nil {
 		return nil
 	}
 	return st.client.Endpoints()
@@ -105,7 +124,21 @@ func (st *store) endpoints() []string {
 func (st *store) status(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 	defer cancel()
-	return st.client.Status(ctx, endpoint)
+	if st.own == nil {
+		return st.client.Status(ctx, endpoint)
+	}
+	if _, addr, ok := strings.Cut(endpoint, "://"); ok {
+		endpoint = addr
+	}
+	s, err := st.own.dial(ctx, endpoint, endpoint)
+	if err == nil {
+		err = st.own.verify(ctx, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	res, err := pb.NewMaintenanceClient(s.ClientConn).Status(withToken(ctx, cmp.Or(s.token, st.own.logins.current())), new(pb.StatusRequest))
+	return (*clientv3.StatusResponse)(res), clientv3.ContextError(ctx, err)
 }
 
 // checkMember asks for the member's status if that is nil.

@@ -3,95 +3,251 @@ package etcd
 import (
 	"context"
 	"errors"
-	"net"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
-	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
-// dialTimeout allows for distant servers: TCP, TLS and HTTP/2 take several round trips.
-const dialTimeout = 5 * time.Second
+// connector keeps a connection to each endpoint of a URL, and uses it only once its server has
+// shown that it belongs to the pinned cluster. gRPC's own balancer would use any that accepts.
+type connector struct {
+	config    clientv3.Config
+	markerKey string
+	readOnly  bool
+	direct    bool // no HTTP proxy is configured, which only gRPC's own dialer would use
+	dialer    *dialer.Dialer
+	pin       clusterpin.Pin
+	logins    logins
+	answers   atomic.Uint64 // how many requests have succeeded
 
-// connect returns a client. With a user, creating the client includes a login, which
-// ignores ctx. The client opens its connections here, once and for all: if they were
-// replaced (see reconnect) while the first request opens them, or one after a long rest,
-// it would fail.
-func (c *connector) connect(ctx context.Context, user, password string) (*clientv3.Client, error) {
-	if c.direct {
-		if err := c.Await(ctx, c.config.Endpoints, 0); err != nil {
-			return nil, err
-		}
-	}
-	config, auth := c.config, &logins{config: c.config}
-	config.Username, config.Password = user, password
-	config.DialOptions = append(slices.Clip(config.DialOptions), grpc.WithChainUnaryInterceptor(auth.intercept))
-	client, err := await.Call(ctx, func() (*clientv3.Client, error) { return clientv3.New(config) },
-		func(late *clientv3.Client) { _ = late.Close() })
-	if err == nil {
-		client.ActiveConnection().Connect()
-	}
-	return client, err
+	life context.Context
+	end  context.CancelFunc
+	bg   taskgroup.Group
+
+	mu       sync.Mutex
+	routes   []*route
+	turn     int           // of the round robin
+	verdict  error         // why no connection can be made, if that will last
+	changed  chan struct{} // closed when a route changes
+	replaced chan struct{} // closed when a silent connection is replaced
 }
 
-// ping checks that a member answers, even without a quorum. Unlike the client's own calls it
-// fails as soon as no connection can be made, with the cause.
-func (st *store) ping(ctx context.Context) error {
-	_, err := hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*pb.RangeResponse, error) {
-		res, err := pb.NewKVClient(st.client.ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte(st.prefix), Serializable: true})
-		return res, clientv3.ContextError(ctx, err)
-	})
-	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+// route is the state of one endpoint. connector.mu guards conn and err.
+type route struct {
+	endpoint string
+	conn     *serverConn // nil if there is none
+	err      error       // of the last attempt to connect
+}
+
+func newConnector(config clientv3.Config, markerKey string, readOnly bool) *connector {
+	c := &connector{
+		config: config, markerKey: markerKey, readOnly: readOnly, direct: !slices.ContainsFunc(config.Endpoints, hasHTTPProxy),
+		logins:  logins{user: config.Username, password: config.Password, anyServer: make(chan struct{}, 1)},
+		changed: make(chan struct{}), replaced: make(chan struct{}),
+	}
+	for _, endpoint := range config.Endpoints {
+		c.routes = append(c.routes, &route{endpoint: endpoint})
+	}
+	c.dialer = dialer.New(dialer.Config{Probe: func(ctx context.Context, endpoint string) error {
+		if i := slices.Index(config.Endpoints, endpoint); i >= 0 {
+			return c.connect(ctx, c.routes[i])
+		}
+		return errConnLost
+	}})
+	c.life, c.end = context.WithCancel(context.Background())
+	return c
+}
+
+func (c *connector) close() {
+	c.end()
+	c.dialer.Close()
+	c.bg.Close()
+}
+
+// maintain connects r whenever it has no connection.
+func (c *connector) maintain(r *route) {
+	pause := backoff.Exponential{Min: 50 * time.Millisecond}
+	for c.life.Err() == nil {
+		if conn, changed := c.connOf(r); conn != nil {
+			pause.Reset()
+			select {
+			case <-changed:
+			case <-c.life.Done():
+			}
+			continue
+		}
+		err := c.connect(c.life, r)
+		if err == nil {
+			continue
+		}
+		foreign := errors.Is(err, clusterpin.ErrForeign)
+		if c.recordFailure(r, err) || foreign && c.pin.Overdue() {
+			c.reconsider()
+		}
+		// Longer pauses would use up a short TTL, but a server that answers may check a password
+		// each time.
+		if pause.Max = 250 * time.Millisecond; foreign || refused(err) {
+			pause.Max = refusalPause
+		}
+		backoff.Sleep(c.life, pause.Next())
+	}
+}
+
+func (c *connector) connOf(r *route) (conn *serverConn, changed <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return r.conn, c.changed
+}
+
+// recordFailure reports whether every endpoint has now failed for a reason that will last.
+func (c *connector) recordFailure(r *route, err error) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.conn != nil {
+		return false
+	}
+	r.err = err
+	c.routesChanged()
+	if !c.allRefuse() {
+		c.verdict = nil
+		return false
+	}
+	return true
+}
+
+// allRefuse reports whether the last error of every route is permanent. c.mu is held.
+func (c *connector) allRefuse() bool {
+	return !slices.ContainsFunc(c.routes, func(r *route) bool { return !isPermanent(r.err) })
+}
+
+// routesChanged tells the waiters and the pin. c.mu is held.
+func (c *connector) routesChanged() {
+	if notify(&c.changed); slices.ContainsFunc(c.routes, isConnected) {
+		_ = c.pin.Check(c.pin.ID()) // ends a Miss
+	} else {
+		c.pin.Miss()
+	}
+}
+
+func notify(event *chan struct{}) {
+	close(*event)
+	*event = make(chan struct{})
+}
+
+// connect gives r a new connection. One that r has is replaced only if the new server has a quorum.
+func (c *connector) connect(ctx context.Context, r *route) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	old, _ := c.connOf(r)
+	s, err := c.dial(ctx, r.endpoint, r.endpoint)
+	if err != nil {
+		return err
+	}
+	if err = c.verify(ctx, s); err == nil && old != nil {
+		err = s.checkQuorum(ctx)
+	}
+	if err != nil {
+		s.avoid()
+		return err
+	}
+	c.install(r, old, s)
+	return nil
+}
+
+// checkQuorum needs no login: a member confirms its leader before it checks the rights for a read.
+func (s *serverConn) checkQuorum(ctx context.Context) error {
+	_, err := pb.NewKVClient(s.ClientConn).Range(clientv3.WithRequireLeader(ctx), &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
+	if err = clientv3.ContextError(ctx, err); refused(err) {
 		return nil
 	}
-	return classifyError(err)
+	return err
 }
 
-// replaceConns reconnects as soon as a new connection, to the next address of any endpoint,
-// works. A connection can fall silent for good, and the client's pings find that only after
-// 13 s, when a lock may be lost. dialer.Replace would close the old connections at once, and
-// with them the requests that busy servers are about to answer.
-func (st *store) replaceConns() {
-	generation := st.connGeneration()
-	for _, endpoint := range st.own.config.Endpoints {
-		if conn, ok := st.own.last.Load(endpoint); ok {
-			dialer.Avoid(conn.(net.Conn))
+// install puts s in the place of old, unless another connection was faster.
+func (c *connector) install(r *route, old, s *serverConn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.conn != nil && r.conn != old || !s.keep() {
+		return
+	}
+	if r.conn != nil {
+		r.conn.retire()
+		notify(&c.replaced)
+	}
+	c.logins.use(s.token)
+	inUse, retire := context.WithCancel(c.life)
+	s.retire = retire
+	r.conn, r.err, c.verdict = s, nil, nil
+	c.routesChanged()
+	c.bg.Go(func() {
+		s.WaitForStateChange(inUse, connectivity.Ready)
+		c.drop(s)
+		backoff.Sleep(c.life, requestTimeout) // requests that are under way may still be answered
+		_ = s.Close()
+	})
+}
+
+// drop stops new requests from using s.
+func (c *connector) drop(s *serverConn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.retire()
+	for _, r := range c.routes {
+		if r.conn == s {
+			r.conn = nil
+			c.routesChanged()
 		}
-		st.bg.Go(func() {
-			ctx, cancel := context.WithTimeout(st.life, dialTimeout+requestTimeout)
+	}
+}
+
+func isConnected(r *route) bool { return r.conn != nil }
+
+func (c *connector) connected() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.routes, isConnected)
+}
+
+// replaceAll replaces each connection as soon as a new one, to the endpoint's next address, works.
+// A connection can fall silent for good, and gRPC's pings find that only when a lock may be lost.
+// dialer.Replace would close the old connections at once, and with them the requests that busy
+// servers are about to answer.
+func (c *connector) replaceAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.routes {
+		if r.conn != nil {
+			r.conn.avoid()
+		} else if isRejection(r.err) {
+			continue
+		}
+		c.bg.Go(func() {
+			ctx, cancel := context.WithTimeout(c.life, dialTimeout+requestTimeout)
 			defer cancel()
-			if st.own.probe(ctx, endpoint) == nil {
-				st.reconnect(generation)
-			}
+			_ = c.connect(ctx, r)
 		})
 	}
 }
 
-// reconnect makes the client open new connections, unless it has done so since generation.
-// Requests that are under way may still be answered on the old connections. Those that still
-// wait for a connection fail, and hedge sends them again.
-func (st *store) reconnect(generation <-chan struct{}) {
-	st.connMu.Lock()
-	defer st.connMu.Unlock()
-	if st.reconnected != generation {
-		return
-	}
-	close(st.reconnected)
-	st.reconnected = make(chan struct{})
-	st.client.SetEndpoints()
-	st.client.SetEndpoints(st.own.config.Endpoints...)
-}
+// isRejection reports whether a server answered, but cannot be used.
+func isRejection(err error) bool { return errors.Is(err, clusterpin.ErrForeign) || isPermanent(err) }
 
-// connGeneration returns a channel that the next reconnect closes. It waits for one in
-// progress, during which the client has no endpoints.
-func (st *store) connGeneration() <-chan struct{} {
-	st.connMu.Lock()
-	defer st.connMu.Unlock()
-	return st.reconnected
+// generation returns a channel that is closed when the next connection is replaced. c may be nil.
+func (c *connector) generation() <-chan struct{} {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.replaced
 }

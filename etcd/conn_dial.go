@@ -2,63 +2,100 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
-	"sync"
+	"sync/atomic"
+	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
-// connector makes the connections of a client that the store owns.
-type connector struct {
-	*dialer.Dialer
-	config clientv3.Config // without the user
-	direct bool            // no HTTP proxy is configured, which only gRPC's own dialer would use
-	last   sync.Map        // the latest net.Conn of each endpoint
+// dialTimeout allows for distant servers: TCP, TLS and HTTP/2 take several round trips.
+const dialTimeout = 5 * time.Second
+
+// serverConn is one connection to one server. It never reconnects, so what is known about its
+// server stays true, also behind a load balancer.
+type serverConn struct {
+	*grpc.ClientConn
+	addr     string
+	token    string                   // of a login that the server needed; empty if it took the current one
+	socket   atomic.Pointer[net.Conn] // nil unless the server has accepted the connection
+	answered atomic.Uint64            // connector.answers at its last answer
+	keep     func() bool              // lets it outlive the ctx of dial; false if that has ended
+	retire   context.CancelFunc       // set while a route has it
 }
 
-func newConnector(config clientv3.Config) *connector {
-	c := &connector{config: config, direct: !slices.ContainsFunc(config.Endpoints, hasHTTPProxy)}
-	c.config.Username, c.config.Password = "", ""
-	c.Dialer = dialer.New(dialer.Config{Probe: c.probe})
-	if c.direct {
-		c.config.DialOptions = slices.Concat(config.DialOptions, []grpc.DialOption{grpc.WithContextDialer(c.dial)})
+// dial connects to addr, which is endpoint or one of its addresses. If that fails, the first
+// request returns the cause. The connection is closed when ctx ends.
+func (c *connector) dial(ctx context.Context, endpoint, addr string) (*serverConn, error) {
+	s, creds := &serverConn{addr: addr}, insecure.NewCredentials()
+	if c.config.TLS != nil {
+		creds = credentials.NewTLS(c.config.TLS)
 	}
-	return c
+	opts := []grpc.DialOption{
+		grpc.WithTransportCredentials(oneHandshake{creds, s}),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: grpcbackoff.DefaultConfig, MinConnectTimeout: dialTimeout}),
+		// The timeout outlasts any stall that locks survive at the default TTL: the server may
+		// accept no other connection.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 20 * time.Second}),
+		// Fixed window sizes save the messages that gRPC sends to find the best ones.
+		// Answers are small.
+		grpc.WithInitialWindowSize(1 << 20), grpc.WithInitialConnWindowSize(1 << 20),
+		grpc.WithIdleTimeout(0),
+	}
+	if c.direct {
+		opts = append(opts, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.dialer.Dial(ctx, "tcp", addr) }))
+	}
+	var err error
+	if s.ClientConn, err = grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), opts...); err != nil {
+		return nil, err
+	}
+	s.keep = context.AfterFunc(ctx, func() { _ = s.Close() })
+	connecting, cancel := context.WithTimeout(ctx, dialTimeout+time.Second)
+	defer cancel()
+	s.Connect()
+	s.WaitForStateChange(connecting, connectivity.Idle)
+	s.WaitForStateChange(connecting, connectivity.Connecting)
+	return s, nil
+}
+
+// avoid puts the server's address last among those of its name.
+func (s *serverConn) avoid() {
+	if socket := s.socket.Load(); socket != nil {
+		dialer.Avoid(*socket)
+	}
+}
+
+// oneHandshake keeps gRPC from reconnecting. A dial function could not: gRPC uses an HTTP proxy
+// only without one.
+type oneHandshake struct {
+	credentials.TransportCredentials
+	conn *serverConn
+}
+
+var errConnLost = errors.New("the connection was lost")
+
+func (h oneHandshake) ClientHandshake(ctx context.Context, authority string, socket net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if !h.conn.socket.CompareAndSwap(nil, &socket) {
+		return nil, nil, errConnLost
+	}
+	return h.TransportCredentials.ClientHandshake(ctx, authority, socket)
+}
+
+func (h oneHandshake) Clone() credentials.TransportCredentials {
+	return oneHandshake{h.TransportCredentials.Clone(), h.conn}
 }
 
 func hasHTTPProxy(endpoint string) bool {
 	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: endpoint}})
 	return proxy != nil
-}
-
-func (c *connector) dial(ctx context.Context, endpoint string) (net.Conn, error) {
-	conn, err := c.Dial(ctx, "tcp", endpoint)
-	if err == nil {
-		c.last.Store(endpoint, conn)
-	}
-	return conn, err
-}
-
-// probe checks on a new connection that a member can serve. It saves the cost of a login: a
-// member confirms its leader before it checks the rights for a read.
-func (c *connector) probe(ctx context.Context, endpoint string) error {
-	config := c.config
-	config.Endpoints = []string{endpoint}
-	client, err := clientv3.New(config)
-	if err != nil {
-		return err
-	}
-	defer client.Close() //nolint:errcheck // the answer is there
-	_, err = pb.NewKVClient(client.ActiveConnection()).Range(clientv3.WithRequireLeader(ctx), &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
-	if err = clientv3.ContextError(ctx, err); refused(err) {
-		return nil
-	}
-	return err
 }

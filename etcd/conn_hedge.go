@@ -39,9 +39,9 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 	}
 	answers := make(chan answer, 2*maxCopies)
 	var generation <-chan struct{} // of the connections that the last copy used
-	reconnected := func() bool { return c.sent.Load() < 2*maxCopies && st.connGeneration() != generation }
+	reconnected := func() bool { return c.sent.Load() < 2*maxCopies && st.own.generation() != generation }
 	start := func() {
-		generation = st.connGeneration()
+		generation = st.own.generation()
 		c.sent.Add(1)
 		c.open.Add(1)
 		st.bg.Go(func() {
@@ -49,7 +49,7 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 			defer cancel()
 			defer context.AfterFunc(st.life, cancel)()
 			began := driver.Now()
-			res, err := send(ctx)
+			res, err := skipForeign(ctx, st.guard, send)
 			if err == nil {
 				if !c.probe {
 					st.latency.observe(driver.Now().Sub(began))
@@ -82,7 +82,7 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 			}
 		case <-next.C:
 			if st.latency.observeTimeout(late, st.own != nil) {
-				st.replaceConns()
+				st.own.replaceAll()
 			}
 			if c.sent.Load() < maxCopies {
 				start()

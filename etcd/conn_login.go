@@ -4,42 +4,120 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 )
 
-// logins lets the requests of a client share logins. After a restart a server may not know
-// the client's token. The client then logs in once for each request that is under way, and
-// sends the old token each time. etcd 3.4 refuses such a login, but only after the costly
-// check of the password, so it did nothing else while there were requests. Therefore
-// requests share one login, and if that is refused for its token, it is repeated on a new
-// connection, which has no token.
+// logins lets requests and connections share logins. After a restart a server may not know the
+// token, and if each request then logged in, it would do nothing but check passwords.
 type logins struct {
-	config clientv3.Config // without the user
+	user, password string
 
-	mu    sync.Mutex
-	now   *loginCall // under way, or refused within refusalPause
-	token string     // of the last successful login
+	anyServer chan struct{} // a semaphore: see tryTokens
+	perServer sync.Map      // a semaphore for each address
+
+	mu         sync.Mutex
+	now        *loginCall // under way, or refused within refusalPause
+	token      string     // of the last login at the pinned cluster
+	unverified string     // of the last login on a new connection
 }
 
 type streamKey struct{}
 
-// forStream marks the context of a stream, which then reuses the last token. The client would
-// log in for each stream. Streams are replaced when the servers are slow, and those logins
-// would keep them slow. A token that is refused is replaced by the next unary request, or by
-// the next stream of keep-alives.
+// forStream marks the context of a stream, which then reuses the last token. Streams are replaced
+// when the servers are slow, and a login for each would keep them slow. A token that is refused is
+// replaced by the next unary request, or by the next stream of keep-alives.
 func forStream(ctx context.Context) context.Context { return context.WithValue(ctx, streamKey{}, true) }
 
 // needsLogin reports whether the servers refused a request's token.
 func needsLogin(err error) bool {
 	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
+}
+
+func withToken(ctx context.Context, token string) context.Context {
+	if token == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
+}
+
+func (l *logins) current() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.token
+}
+
+// use makes token the current one, unless it is empty.
+func (l *logins) use(token string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.token = cmp.Or(token, l.token)
+}
+
+// authenticate logs in. It sends no token, since etcd 3.4 refuses a login with an invalid one.
+func (l *logins) authenticate(ctx context.Context, s *serverConn) (string, error) {
+	res, err := pb.NewAuthClient(s.ClientConn).Authenticate(ctx, &pb.AuthenticateRequest{Name: l.user, Password: l.password})
+	if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrAuthNotEnabled) {
+		return "", nil
+	}
+	return res.GetToken(), err
+}
+
+// tryTokens calls read, a quick request on the new connection s, until the server accepts its
+// token. A login is the last resort.
+func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context.Context) error) (err error) {
+	accepts := func(token string, timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		err = read(withToken(ctx, token))
+		// A server waits for the raft index in a token, which another cluster may never reach.
+		return !needsLogin(err) && !isTimeout(err)
+	}
+	if l.user == "" {
+		accepts("", requestTimeout)
+		return err
+	}
+	current := l.current()
+	if current != "" && accepts(current, loginTime) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	own, _ := l.perServer.LoadOrStore(s.addr, make(chan struct{}, 1))
+	defer enter(ctx, own.(chan struct{}), loginTimeout)()
+	leave := enter(ctx, l.anyServer, loginTime) // another member's token will do, but that member may be frozen
+	l.mu.Lock()
+	s.token = l.unverified
+	l.mu.Unlock()
+	if s.token != "" && s.token != current {
+		if leave(); accepts(s.token, loginTime) {
+			return err
+		}
+	}
+	s.token, err = l.authenticate(ctx, s)
+	l.mu.Lock()
+	l.unverified = cmp.Or(s.token, l.unverified)
+	l.mu.Unlock()
+	if leave(); err == nil {
+		accepts(s.token, requestTimeout)
+	}
+	return err
+}
+
+// enter takes a semaphore, or goes on without it after timeout or the end of ctx.
+func enter(ctx context.Context, semaphore chan struct{}, timeout time.Duration) (leave func()) {
+	select {
+	case semaphore <- struct{}{}:
+		return sync.OnceFunc(func() { <-semaphore })
+	case <-time.After(timeout):
+	case <-ctx.Done():
+	}
+	return func() {}
 }
 
 type loginCall struct {
@@ -48,53 +126,29 @@ type loginCall struct {
 	err   error
 }
 
-// intercept is a grpc.UnaryClientInterceptor.
-func (l *logins) intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	res, ok := reply.(*pb.AuthenticateResponse)
-	if !ok {
-		return invoke(ctx, method, req, reply, conn, opts...)
-	}
-	// Drop the caller's variable for the peer's address: it may read that while the login
-	// still runs.
-	opts = slices.DeleteFunc(slices.Clone(opts), func(o grpc.CallOption) bool { _, is := o.(grpc.PeerCallOption); return is })
+// refresh replaces the token stale, unless that has been done. Callers share one call of login,
+// which outlives their ctx.
+func (l *logins) refresh(ctx context.Context, stale string, login func() (string, error)) error {
 	l.mu.Lock()
-	cur := l.now
-	if cur == nil && l.token != "" && ctx.Value(streamKey{}) != nil {
-		defer l.mu.Unlock()
-		res.Token = l.token
+	if l.token != stale {
+		l.mu.Unlock()
 		return nil
 	}
+	cur := l.now
 	if cur == nil {
 		cur = &loginCall{done: make(chan struct{})}
 		l.now = cur
-		first := l.token == ""
 		go func() {
-			// Other requests wait for this login too, so it outlives the first one's ctx.
-			ctx, cancel := loginContext(context.WithoutCancel(ctx), conn, first)
-			defer cancel()
-			login := func() (string, error) {
-				var res pb.AuthenticateResponse
-				err := invoke(ctx, method, req, &res, conn, opts...)
-				if err != nil && ctx.Err() != nil {
-					err = context.DeadlineExceeded
-				}
-				return res.Token, err
-			}
-			if first && len(l.config.Endpoints) == 1 { // a copy would only double that server's work
-				cur.token, cur.err = login()
-			} else {
-				cur.token, cur.err = loginWithRetry(ctx, login)
-			}
-			if errors.Is(rpctypes.Error(cur.err), rpctypes.ErrInvalidAuthToken) {
-				cur.token, cur.err = l.loginOnNewConn(ctx, req.(*pb.AuthenticateRequest))
-			}
+			cur.token, cur.err = login()
 			l.finish(cur)
 		}()
 	}
 	l.mu.Unlock()
 	select {
 	case <-cur.done:
-		res.Token = cur.token
+		if l.current() != stale { // perhaps by a new connection
+			return nil
+		}
 		return cur.err
 	case <-ctx.Done():
 		return ctx.Err()
@@ -125,18 +179,6 @@ func (l *logins) finish(call *loginCall) {
 // password even if the client has given up.
 const loginTimeout = 30 * time.Second
 
-// loginContext bounds a login. The first one, for which Open waits, also ends if there is no
-// connection soon after the first dial's timeout.
-func loginContext(ctx context.Context, conn *grpc.ClientConn, first bool) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
-	check := time.AfterFunc(dialTimeout+2*time.Second, func() {
-		if first && conn.GetState() != connectivity.Ready {
-			cancel()
-		}
-	})
-	return ctx, func() { check.Stop(); cancel() }
-}
-
 // loginWithRetry logs in, and sends copies at growing intervals while no answer comes: the
 // server may be frozen, and the client then asks the next one.
 func loginWithRetry(ctx context.Context, login func() (string, error)) (string, error) {
@@ -165,18 +207,4 @@ func loginWithRetry(ctx context.Context, login func() (string, error)) (string, 
 			return "", context.DeadlineExceeded
 		}
 	}
-}
-
-// loginOnNewConn logs in on a new connection.
-func (l *logins) loginOnNewConn(ctx context.Context, req *pb.AuthenticateRequest) (token string, err error) {
-	client, err := clientv3.New(l.config)
-	if err != nil {
-		return "", err
-	}
-	defer client.Close() //nolint:errcheck // the answer is there
-	res, err := client.Authenticate(ctx, req.Name, req.Password)
-	if err != nil {
-		return "", err
-	}
-	return res.Token, nil
 }

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -29,15 +29,20 @@ type memberLister interface {
 
 // listMembers needs no quorum. It returns errGRPCProxy if a proxy made up the list.
 func (st *store) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
-	list, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*clientv3.MemberListResponse, error) {
+	list, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (list *clientv3.MemberListResponse, err error) {
+		defer func() {
+			if err == nil && list.Header != nil {
+				err = st.guard.checkHeader(list.Header)
+			}
+		}()
 		if c, ok := any(st.client).(memberLister); ok {
 			return c.MemberList(ctx, clientv3.WithSerializable())
 		}
 		if st.client.ActiveConnection() == nil { // as with an embedded server
 			return st.client.MemberList(ctx)
 		}
-		list, err := clientv3.RetryClusterClient(st.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
-		return (*clientv3.MemberListResponse)(list), clientv3.ContextError(ctx, err)
+		res, err := clientv3.RetryClusterClient(st.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
+		return (*clientv3.MemberListResponse)(res), clientv3.ContextError(ctx, err)
 	})
 	if err == nil && list.Header == nil {
 		return nil, errGRPCProxy
@@ -82,14 +87,19 @@ func (st *store) reachesOneMember(list *clientv3.MemberListResponse) bool {
 	return members == 1
 }
 
-// probeRights refuses a user who cannot read the epoch keys, as every acquisition does. It
-// does not ask for write access, which Inspect and List do without.
-func (st *store) probeRights(ctx context.Context) error {
-	_, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
-		return st.client.Get(ctx, st.epochKey(0))
-	})
-	if errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrUserEmpty) {
-		return fmt.Errorf("read keys under %q: %w", st.prefix, classifyError(err))
+// ping fails as soon as a user's client can make no connection, with the cause. The client's own
+// calls would wait.
+func (st *store) ping(ctx context.Context) error {
+	conn := st.client.ActiveConnection()
+	if conn == nil || conn.GetState() == connectivity.Ready {
+		return nil
 	}
-	return nil
+	_, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*pb.RangeResponse, error) {
+		res, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(st.prefix), Serializable: true})
+		return res, clientv3.ContextError(ctx, err)
+	})
+	if refused(err) { // the key is outside the client's namespace
+		return nil
+	}
+	return classifyError(err)
 }

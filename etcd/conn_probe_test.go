@@ -68,11 +68,11 @@ func TestGateway(t *testing.T) {
 	must(t, next(t, "the waiter", waiter).Release(t.Context()))
 }
 
-// emulatedLeases grants leases without keeping them.
-type emulatedLeases struct{ pb.UnimplementedLeaseServer }
+// emulatedKV answers reads with a revision alone.
+type emulatedKV struct{ pb.UnimplementedKVServer }
 
-func (*emulatedLeases) LeaseGrant(_ context.Context, req *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	return &pb.LeaseGrantResponse{Header: new(pb.ResponseHeader), ID: req.TTL, TTL: req.TTL}, nil
+func (*emulatedKV) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 1}}, nil
 }
 
 func TestServerWithoutRaftIsRefused(t *testing.T) {
@@ -80,7 +80,7 @@ func TestServerWithoutRaftIsRefused(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	server := grpc.NewServer()
-	pb.RegisterLeaseServer(server, new(emulatedLeases))
+	pb.RegisterKVServer(server, new(emulatedKV))
 	go server.Serve(listener)
 	defer server.Stop()
 	if _, err := lock.Open(t.Context(), "etcd://"+listener.Addr().String()); !errors.Is(err, errNoRaftTerm) {

@@ -116,20 +116,6 @@ func TestSlowLookup(t *testing.T) {
 	must(t, err)
 }
 
-// The name moves to another cluster, and the old one stays up.
-func TestHostNameMoves_Long(t *testing.T) {
-	t.Parallel()
-	from, to := own(t), own(t)
-	port := twoAddresses(t, from.Addrs()[0], to.Addrs()[0])
-	names.Set("moving.test", "127.0.0.2")
-	l := openURL(t, "etcd://moving.test:"+port)
-	old := acquire(t, l, "old")
-	names.Set("moving.test", "127.0.0.3")
-	within(t, 45*time.Second, "the loss of the lock on the old cluster", func() bool { return old.Err() != nil })
-	must(t, acquire(t, l, "n").Confirm(t.Context()))
-	firstKey(t, clientOf(t, to.Addrs()), "n")
-}
-
 func TestWaitedLockHasItsTTL(t *testing.T) {
 	t.Parallel()
 	c := clientOf(t, own(t).Addrs())
@@ -200,20 +186,22 @@ func TestStreamsNeedNoLogin(t *testing.T) {
 	}
 }
 
-// Another request's reconnect fails all copies that still wait for a connection.
+// A request that fails on a connection that has been replaced is sent again.
 func TestRequestSurvivesReconnect(t *testing.T) {
 	t.Parallel()
-	addrs := own(t).Addrs()
-	st, err := newStore(t.Context(), clientOf(t, addrs), Options{}, newConnector(clientv3.Config{Endpoints: addrs}))
+	opened, err := expect.Open(t.Context(), own(t).URL())
 	must(t, err)
+	st := opened.(*store)
 	defer st.Close()
 	var sent atomic.Int32
 	_, err = hedge(t.Context(), st, &hedgeState{minDelay: time.Hour}, func(context.Context) (bool, error) {
 		if sent.Add(1) > 2 {
 			return true, nil
 		}
-		st.reconnect(st.connGeneration())
-		return false, status.Error(codes.Unavailable, "no children to pick from")
+		if err := st.own.connect(t.Context(), st.own.routes[0]); err != nil {
+			return false, err
+		}
+		return false, status.Error(codes.Unavailable, "connection reset by peer")
 	})
 	must(t, err)
 }
@@ -235,4 +223,28 @@ func TestConfirm_StallWithoutNewConnections(t *testing.T) {
 	}
 	must(t, e.Members[0].Resume())
 	within(t, 15*time.Second, "a renewal on the old connection", func() bool { return h.Confirm(t.Context()) == nil })
+}
+
+// The stall outlasts the interval of gRPC's pings.
+func TestConfirm_CallersGiveUpInAStallWithoutNewConnections_KeepsLock(t *testing.T) {
+	t.Parallel()
+	e := own(t)
+	_, proxy := proxied(t, e)
+	l := openURL(t, "etcd://"+proxy.Addr()+"?ttl=1m")
+	h, other := acquire(t, l, "n"), acquire(t, l, "other")
+	proxy.SetMode(faultproxy.Refuse)
+	must(t, e.Pause())
+	for end := time.Now().Add(14 * time.Second); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
+		for _, call := range []func(context.Context) error{other.Release, h.Confirm, func(ctx context.Context) error {
+			_, err := l.TryAcquire(ctx, "new")
+			return err
+		}} {
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			_ = call(ctx)
+			cancel()
+		}
+	}
+	must(t, e.Resume())
+	within(t, 15*time.Second, "a renewal on the old connection", func() bool { return h.Confirm(t.Context()) == nil })
+	acquire(t, l, "other")
 }

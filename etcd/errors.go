@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -61,6 +62,17 @@ func isInterrupted(err error) bool {
 	return status.Code(err) == codes.Unavailable || errors.Is(err, rpctypes.ErrLeaderChanged) || cannotServe(err)
 }
 
+// isTimeout reports whether a request's deadline passed. The server may notice that first.
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded
+}
+
+// cannotRead names the prefix in the error of a read. Open asks for no write access, which Inspect
+// and List do without.
+func cannotRead(prefix string, err error) error {
+	return fmt.Errorf("read keys under %q: %w", prefix, err)
+}
+
 // cannotServe reports whether a member answered that it is a learner, is stopping or has no
 // leader. For the first, the client's name for the error and its code vary with the version.
 func cannotServe(err error) bool {
@@ -70,6 +82,9 @@ func cannotServe(err error) bool {
 
 // isPermanent reports whether an error lasts until somebody changes a setting.
 func isPermanent(err error) bool {
+	if errors.Is(err, driver.ErrUnavailable) {
+		return false
+	}
 	if refused(err) {
 		return !errors.Is(err, rpctypes.ErrNoSpace) && !errors.Is(err, rpctypes.ErrLeaseNotFound)
 	}

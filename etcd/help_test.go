@@ -66,7 +66,9 @@ func keysUnder(t testing.TB, c *clientv3.Client, prefix string) []string {
 	must(t, err)
 	var keys []string
 	for _, kv := range res.Kvs {
-		keys = append(keys, string(kv.Key))
+		if key := string(kv.Key); !strings.HasSuffix(key, "/~cluster") { // the marker stays
+			keys = append(keys, key)
+		}
 	}
 	return keys
 }
@@ -107,7 +109,7 @@ func TestFormatKeys(t *testing.T) {
 		}
 		t.Cleanup(func() { must(t, claim.Free(context.Background())) })
 	}
-	res, err := c.Get(t.Context(), "interlock/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+	res, err := c.Get(t.Context(), "interlock/sku", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
 	must(t, err)
 	for i, kv := range res.Kvs {
 		value := strings.Split(string(kv.Value), " ")

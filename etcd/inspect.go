@@ -34,7 +34,18 @@ func (st *store) Inspect(ctx context.Context, name string) ([]driver.Entry, erro
 
 // get is the client's Get, but does not wait for a frozen member.
 func (st *store) get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	return hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.GetResponse, error) { return st.client.Get(ctx, key, opts...) })
+	return hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.GetResponse, error) {
+		if st.guard == nil {
+			return st.client.Get(ctx, key, opts...)
+		}
+		res, err := st.commit(ctx, part{then: []clientv3.Op{clientv3.OpGet(key, opts...)}})
+		if err != nil {
+			return nil, err
+		}
+		read := res.Responses[0].GetResponseRange()
+		read.Header = res.Header
+		return (*clientv3.GetResponse)(read), nil
+	})
 }
 
 // ttlCache caches how long each lease lives unless it is renewed: many locks share one.
@@ -42,6 +53,7 @@ type ttlCache map[int64]time.Duration
 
 // entriesOf returns the holders and waiters of a lock. queue has its claims, in order.
 func (st *store) entriesOf(ctx context.Context, name string, queue []*mvccpb.KeyValue, known ttlCache, term uint64) (all []driver.Entry) {
+	var waiters []driver.Entry
 	room := driver.Any // how many holders all claims so far allow beside each
 	for _, kv := range queue {
 		r := parseRecord(kv)
@@ -50,7 +62,7 @@ func (st *store) entriesOf(ctx context.Context, name string, queue []*mvccpb.Key
 		}
 		e := driver.Entry{Name: name, ID: claimID(kv), Owner: r.owner, Lost: r.revoked}
 		room = min(room, r.others)
-		if e.Waits = len(all) > room; !e.Waits {
+		if e.Waits = len(all)+len(waiters) > room || r.waits; !e.Waits {
 			left, ok := known[kv.Lease]
 			if !ok {
 				left = st.left(ctx, kv.Lease)
@@ -63,9 +75,13 @@ func (st *store) entriesOf(ctx context.Context, name string, queue []*mvccpb.Key
 		if !e.Waits && r.others == 0 {
 			e.Token = kv.CreateRevision
 		}
-		all = append(all, e)
+		if e.Waits {
+			waiters = append(waiters, e)
+		} else {
+			all = append(all, e)
+		}
 	}
-	return all
+	return append(all, waiters...)
 }
 
 func claimID(kv *mvccpb.KeyValue) string { return cmp.Or(parseRecord(kv).id, keyID(kv)) }
@@ -81,7 +97,14 @@ func (st *store) left(ctx context.Context, lease int64) time.Duration {
 
 func (st *store) timeToLive(ctx context.Context, lease int64) (*clientv3.LeaseTimeToLiveResponse, error) {
 	return hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
-		return st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
+		res, err := st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
+		for asked := 1; err == nil && res.GrantedTTL == 0 && asked < st.guard.servers(); asked++ { // another cluster does not know it
+			res, err = st.client.TimeToLive(ctx, clientv3.LeaseID(lease))
+		}
+		if err != nil {
+			return nil, err
+		}
+		return res, st.guard.checkHeader(res.ResponseHeader)
 	})
 }
 
@@ -164,7 +187,7 @@ func (st *store) Revoke(ctx context.Context, e driver.Entry) error {
 			op = clientv3.OpDelete(string(kv.Key))
 		case r.lease == 0:
 			return fmt.Errorf("%w: the holder runs an older version that ignores Break; stop its process instead", driver.ErrUnsupported)
-		case int64(r.lease) != kv.Lease: // it still waits
+		case r.waits:
 			return driver.ErrTaken
 		default:
 			r.revoked = true

@@ -17,6 +17,7 @@ import (
 //	prefix/name~id          a claim in the name's queue; the first one has the lock
 //	prefix/~lease           the lease's epoch key: once it has changed, older requests must create nothing
 //	prefix/~success/name    the record of a job's last success
+//	prefix/~cluster         the cluster's marker: see identity.go
 //
 // Names are percent-encoded. Neither they nor prefixes contain a tilde, so two names, or
 // two prefixes, never share a key.
@@ -33,6 +34,8 @@ func (st *store) epochKey(l clientv3.LeaseID) string { return st.prefix + "~" + 
 func (st *store) successKey(name string) string {
 	return st.prefix + "~success/" + keyescape.Encode(name, keyescape.Marks)
 }
+
+func markerKey(prefix string) string { return prefix + "~cluster" }
 
 func hex(l clientv3.LeaseID) string { return strconv.FormatInt(int64(l), 16) }
 
@@ -65,6 +68,7 @@ type record struct {
 	grantTerm uint64 // the last raft term seen before that lease was granted
 
 	released bool // only MinHold keeps it; not stored
+	waits    bool // it has not taken the lock, even if it is first; not stored
 }
 
 // detachedMark is in the place of others, where every release reads it as 0. 51a609d would
@@ -116,6 +120,7 @@ func parseRecord(kv *mvccpb.KeyValue) record {
 	}
 	r.lease, r.id, r.revoked, r.owner = clientv3.LeaseID(lease), id, revoked, owner
 	r.released = lease != kv.Lease && kv.Version > 1 // a waiter's key was written only once
+	r.waits = lease != kv.Lease && !r.released
 	until, term, _ := strings.Cut(end, ":")
 	if ms, err := strconv.ParseInt(until, 10, 64); err == nil {
 		r.until = time.UnixMilli(ms)

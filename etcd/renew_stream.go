@@ -69,7 +69,7 @@ func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error
 		if st.leaseClient == nil {
 			return st.keepAliveOnce(ctx, l.id)
 		}
-		for denials := 0; ; {
+		for denials, asked := 0, 1; ; {
 			s, fresh := st.stream(last.Load())
 			last.Store(s)
 			b, err := s.roundTrip(ctx, int64(l.id))
@@ -77,6 +77,10 @@ func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error
 				if denials++; denials == maxDenials && !backoff.Sleep(ctx, min(l.ttl/20, maxApplyPause)) {
 					return nil, err
 				}
+				continue
+			}
+			if err == nil && b.ttl <= 0 && asked < st.guard.servers() { // the stream may lead to another cluster
+				asked++
 				continue
 			}
 			if err == nil || fresh || ctx.Err() != nil {

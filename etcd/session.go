@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/clock"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 )
 
@@ -104,6 +105,12 @@ func (st *store) pool(limit int) *leases {
 
 // newLease grants the lease for a TTL.
 func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*lease, error) {
+	if p == st.lockLeases {
+		st.pin.UseTTL(ttl)
+		if err := st.ensureMarker(ctx); err != nil {
+			return nil, err
+		}
+	}
 	l, err := st.grant(ctx, ttl)
 	if err != nil {
 		return nil, err
@@ -125,12 +132,43 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 	return l, nil
 }
 
-// grant requests a lease.
+// grant requests a lease. If a user's client may have got it from another cluster with the same
+// ID, a write under the lease finds that out.
 func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
+	for attempt := range 10 {
+		l, err := st.grantOnce(ctx, ttl)
+		if errors.Is(err, clusterpin.ErrForeign) && st.guard != nil { // only a transaction can tell that the cluster was replaced
+			_, _, _ = st.readKeys(ctx)
+		}
+		if err != nil || !st.guard.inDoubt() {
+			return l, err
+		}
+		if err = st.bumpEpoch(ctx, l); err == nil || isPermanent(err) { // New needs no write access
+			return l, nil
+		}
+		if l.end(); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+			return nil, classifyError(err)
+		}
+		if attempt%2 == 1 { // shifts the round robin, which could give each grant to the same server
+			_, _ = hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) { return st.client.Revoke(ctx, l.id) })
+		}
+	}
+	return nil, errUnsettled
+}
+
+func (st *store) grantOnce(ctx context.Context, ttl time.Duration) (*lease, error) {
 	l := &lease{renewedAt: driver.Now(), term: st.term.Load(), renewing: make(chan struct{}, 1), replacing: make(chan struct{}, 1)}
 	id := mathrand.Int64N(1<<62) + 1
 	res, err := hedge(ctx, st, &l.made, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
-		return st.sendGrant(ctx, id, int64(ttl/time.Second))
+		id := id
+		if st.guard.servers() > 1 { // if two clusters had the lease, the wrong one could answer its keep-alives
+			id = mathrand.Int64N(1<<62) + 1
+		}
+		res, err := st.sendGrant(ctx, id, int64(ttl/time.Second))
+		if err != nil {
+			return nil, err
+		}
+		return res, st.guard.checkHeader(res.Header)
 	})
 	if err != nil {
 		return nil, classifyError(err)
@@ -139,6 +177,7 @@ func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 		return nil, errNoRaftTerm
 	}
 	st.term.Store(res.Header.RaftTerm)
+	l.term = min(l.term, res.Header.RaftTerm) // a restored cluster counts its terms anew
 	l.id, l.ttl = clientv3.LeaseID(res.ID), time.Duration(res.TTL)*time.Second
 	l.over, l.end = context.WithCancel(st.life)
 	return l, nil

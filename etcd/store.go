@@ -16,15 +16,17 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
 type store struct {
 	client        *clientv3.Client
-	leaseClient   pb.LeaseClient // for calls that the client does not offer; nil for an in-process client
-	own           *connector     // nil for a user's client
-	survives      driver.Faults  // thanks to several members
+	leaseClient   pb.LeaseClient  // for calls that the client does not offer; nil for an in-process client
+	own           *connector      // nil for a user's client
+	guard         *guard          // nil unless it is a user's client
+	pin           *clusterpin.Pin // of own or guard
+	survives      driver.Faults   // thanks to several members
 	prefix        string
 	minTTL        time.Duration // the servers' shortest lease
 	lockLeases    *leases
@@ -38,9 +40,6 @@ type store struct {
 	keepAlives keepAliveSender
 	watches    watches
 
-	connMu      sync.Mutex    // held during a reconnect
-	reconnected chan struct{} // see connGeneration
-
 	life   context.Context // ends with the store
 	end    context.CancelFunc
 	ending taskgroup.Group // revocations, for which Close waits first
@@ -52,7 +51,7 @@ type store struct {
 const maxBatch = 60
 
 // newStore returns a store that uses client. If own is not nil the store owns the
-// client, and may close and reconnect it.
+// client, and closes it.
 func newStore(ctx context.Context, client *clientv3.Client, o Options, own *connector) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: nil context", lock.ErrInvalid)
@@ -66,18 +65,20 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, own *conn
 	if client.KV == nil || client.Lease == nil || client.Watcher == nil {
 		return nil, fmt.Errorf("%w: client has no connection", lock.ErrInvalid)
 	}
-	st := &store{client: client, minTTL: waitTTL, own: own, reconnected: make(chan struct{}), prefix: o.keyPrefix()}
+	st := &store{client: client, minTTL: waitTTL, own: own, prefix: o.keyPrefix()}
 	if conn := client.ActiveConnection(); conn != nil {
 		st.leaseClient = pb.NewLeaseClient(conn)
 	}
 	st.lockLeases, st.waitLeases = st.pool(maxTTLs), st.pool(1)
 	st.watches.backoff = backoff.Exponential{Min: 500 * time.Millisecond, Max: 8 * time.Second}
 	st.life, st.end = context.WithCancel(context.Background())
-	start := st.start
-	if own != nil && checkup.IsReadOnly(ctx) {
-		start = st.ping
+	if own == nil {
+		st.guard = &guard{client: client, markerKey: markerKey(st.prefix)}
+		st.pin = &st.guard.pin
+	} else if st.pin = &own.pin; own.readOnly {
+		return st, nil
 	}
-	if err := start(ctx); err != nil {
+	if err := st.start(ctx); err != nil {
 		go st.Close() //nolint:errcheck // it waits for the end of what was granted
 		return nil, err
 	}
@@ -86,9 +87,16 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, own *conn
 
 // start checks the servers, finds their minimum TTL, and prepares for renewals.
 func (st *store) start(ctx context.Context) error {
-	probes := make(chan error, 2)
-	st.bg.Go(func() { probes <- st.probeMembers(ctx) })
-	st.bg.Go(func() { probes <- st.probeRights(ctx) })
+	if st.guard != nil {
+		if err := st.ping(ctx); err != nil {
+			return err
+		}
+		if err := st.chooseCluster(ctx); err != nil {
+			return err
+		}
+	}
+	probe := make(chan error, 1)
+	st.bg.Go(func() { probe <- st.probeMembers(ctx) })
 	// If the TTL is too short for the servers, they grant a longer lease, and say so.
 	first, err := st.waitLeases.Enter(ctx, waitTTL)
 	for tries := 1; errors.Is(err, rpctypes.ErrLeaseNotFound) && tries < 3; tries++ { // it expired before the answer came
@@ -101,7 +109,7 @@ func (st *store) start(ctx context.Context) error {
 	} else if !errors.Is(err, rpctypes.ErrNoSpace) { // Acquire waits for space, and checks its TTL then
 		return err
 	}
-	if err := cmp.Or(<-probes, <-probes, classifyError(ctx.Err())); err != nil {
+	if err := cmp.Or(<-probe, classifyError(ctx.Err())); err != nil {
 		return err
 	}
 	if st.leaseClient == nil {
@@ -185,7 +193,7 @@ func (st *store) Close() error {
 	st.end()
 	st.bg.Close()
 	if st.own != nil {
-		st.own.Close()
+		defer st.own.close()
 		return st.client.Close()
 	}
 	return nil

@@ -33,9 +33,9 @@ type result struct {
 // anything.
 func (st *store) txn(ctx context.Context, sent *hedgeState, parts ...part) (result, error) {
 	res, err := hedge(ctx, st, sent, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		txn := st.client.Txn(clientv3.WithRequireLeader(ctx)) // a member that is cut off then says so at once
+		ctx = clientv3.WithRequireLeader(ctx) // a member that is cut off then says so at once
 		if len(parts) == 1 {
-			return txn.If(parts[0].ifs...).Then(parts[0].then...).Else(parts[0].otherwise...).Commit()
+			return st.commit(ctx, parts[0])
 		}
 		ops := make([]clientv3.Op, len(parts))
 		for i, p := range parts {
@@ -43,7 +43,7 @@ func (st *store) txn(ctx context.Context, sent *hedgeState, parts ...part) (resu
 				ops[i] = p.then[0] // costs the server less
 			}
 		}
-		return txn.Then(ops...).Commit()
+		return st.commit(ctx, part{then: ops})
 	})
 	if err != nil {
 		return result{}, err

@@ -5,15 +5,12 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	grpcbackoff "google.golang.org/grpc/backoff"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -25,10 +22,14 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	own, endpoints := newConnector(config), strings.Join(config.Endpoints, ",")
-	client, err := own.connect(ctx, config.Username, config.Password)
+	own, endpoints := newConnector(config, markerKey(o.keyPrefix()), checkup.IsReadOnly(ctx)), strings.Join(config.Endpoints, ",")
+	var client *clientv3.Client
+	err := own.open(ctx)
+	if err == nil {
+		client, err = own.newClient()
+	}
 	if err != nil {
-		own.Close()
+		own.close()
 		return nil, fmt.Errorf("%s: %w", endpoints, classifyError(err))
 	}
 	st, err := newStore(ctx, client, o, own)
@@ -39,25 +40,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 }
 
 func parse(u *driver.URL) (clientv3.Config, Options) {
-	config := clientv3.Config{
-		Endpoints: u.Addrs("2379"), DialTimeout: loginTimeout, // the client applies it only to its login
-		DialKeepAliveTime: 5 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
-		Logger: zap.NewNop(), // the errors contain what matters
-		TLS:    urltls.Config(u, "etcds"),
-		DialOptions: []grpc.DialOption{
-			// The default pauses between dials, 1 s and growing, are too long for a short
-			// TTL.
-			grpc.WithConnectParams(grpc.ConnectParams{
-				Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 250 * time.Millisecond},
-				MinConnectTimeout: dialTimeout,
-			}),
-			// Fixed window sizes save the messages that gRPC sends to find the best ones.
-			// Answers are small.
-			grpc.WithInitialWindowSize(1 << 20), grpc.WithInitialConnWindowSize(1 << 20),
-			grpc.WithIdleTimeout(0), // see connect
-		},
-	}
-	config.Username = u.User
+	config := clientv3.Config{Endpoints: u.Addrs("2379"), TLS: urltls.Config(u, "etcds"), Username: u.User}
 	config.Password, _ = u.Password()
 	switch {
 	case len(u.Hosts) == 0:

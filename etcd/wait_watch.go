@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"crypto/rand"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,9 +29,10 @@ type watches struct {
 }
 
 type watchStream struct {
-	ctx  context.Context // of all its watches
-	end  context.CancelFunc
-	open atomic.Bool
+	watcher clientv3.Watcher
+	ctx     context.Context // of all its watches
+	end     context.CancelFunc
+	open    atomic.Bool
 }
 
 // watch reports the deletion of a key, or of any key in a queue.
@@ -62,11 +64,13 @@ func (ws *watches) stream(st *store) *watchStream {
 	// this entry.
 	s.ctx = metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(forStream(st.life)), "interlock-stream", rand.Text())
 	s.ctx, s.end = context.WithCancel(s.ctx)
+	var closeStream func()
+	s.watcher, closeStream = st.newWatcher(s.ctx)
 	ws.cur = s
 	slow := ws.timeout(st) + 2*ws.pause
 	st.bg.Go(func() { // an endless watch keeps the stream open
 		defer ws.opensWithin(slow, s, &s.open).Stop()
-		for res := range st.client.Watch(s.ctx, st.prefix, clientv3.WithCreatedNotify()) {
+		for res := range s.watcher.Watch(s.ctx, st.prefix, clientv3.WithCreatedNotify()) {
 			if res.Created && !res.Canceled {
 				s.open.Store(true)
 				ws.mu.Lock()
@@ -76,8 +80,30 @@ func (ws *watches) stream(st *store) *watchStream {
 			}
 		}
 		ws.fail(s)
+		closeStream()
 	})
 	return s
+}
+
+// newWatcher returns a Watcher for the stream of ctx, and a function that closes the stream. The
+// client leaves it open if its last watch is cancelled before the server has created it.
+func (st *store) newWatcher(ctx context.Context) (clientv3.Watcher, func()) {
+	if st.client.ActiveConnection() != nil {
+		if w := clientv3.NewWatcher(st.client); reflect.TypeOf(w) == reflect.TypeOf(st.client.Watcher) {
+			return w, func() { _ = w.Close() }
+		}
+	}
+	// A wrapper, such as a namespace, can be neither copied nor closed. So a last watch is
+	// cancelled once it has been created.
+	return st.client.Watcher, func() {
+		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		stop := context.AfterFunc(st.life, cancel)
+		if st.life.Err() == nil {
+			st.client.Watch(ctx, st.prefix)
+		}
+		stop()
+		cancel()
+	}
 }
 
 // fail ends a stream, with all its watches.
@@ -95,7 +121,7 @@ func (ws *watches) fail(s *watchStream) {
 // timeout returns after what time a silent stream has failed. The time is longer if a new
 // stream needs a login, which would slow busy servers down further.
 func (ws *watches) timeout(st *store) time.Duration {
-	if st.client.Username != "" {
+	if st.client.Username != "" || st.own != nil && st.own.logins.user != "" {
 		return max(time.Second, 2*st.latency.expected())
 	}
 	return 2 * st.latency.expected()
@@ -133,7 +159,7 @@ func (st *store) watch(key string, seen int64) *watch {
 		if strings.HasSuffix(key, "~") {
 			opts = append(opts, clientv3.WithRange(queueEnd(key)))
 		}
-		for res := range st.client.Watch(ctx, key, opts...) {
+		for res := range s.watcher.Watch(ctx, key, opts...) {
 			switch {
 			case len(res.Events) > 0:
 				w.deleted.Store(true)

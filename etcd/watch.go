@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
@@ -31,8 +32,11 @@ func (st *store) Watch(ctx context.Context, name string, changed func()) error {
 	}
 	var err error
 	queue := st.queueOf(name)
-	for res := range st.client.Watch(watchCtx, queue, clientv3.WithRange(queueEnd(queue)), clientv3.WithCreatedNotify()) {
+	for res := range s.watcher.Watch(watchCtx, queue, clientv3.WithRange(queueEnd(queue)), clientv3.WithCreatedNotify()) {
 		if err = res.Err(); err != nil {
+			break
+		}
+		if err = st.guard.checkHeader(&pb.ResponseHeader{ClusterId: res.Header.GetClusterId()}); err != nil {
 			break
 		}
 		open.Store(true)

@@ -1,0 +1,150 @@
+package etcd
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// newClient returns a client that has no connections of its own, and sends all requests over c's.
+func (c *connector) newClient() (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{
+		Endpoints: c.config.Endpoints,
+		Logger:    zap.NewNop(), // the errors contain what matters
+		DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errConnLost }),
+			grpc.WithChainUnaryInterceptor(c.invoke), grpc.WithChainStreamInterceptor(c.newStream),
+		},
+	})
+}
+
+// maxLogins bounds the logins for one request. A member refuses a token until it has applied its login.
+const maxLogins = 10
+
+// invoke is a grpc.UnaryClientInterceptor.
+func (c *connector) invoke(ctx context.Context, method string, req, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	for logins := 0; ; {
+		s, err := c.pick(ctx, waitsForReady(opts))
+		if err != nil {
+			return err
+		}
+		var server peer.Peer
+		token, before := c.logins.current(), c.answers.Load()
+		err = s.Invoke(withToken(ctx, token), method, req, reply, append(slices.Clip(opts), grpc.WaitForReady(false), grpc.Peer(&server))...)
+		switch code := status.Code(err); {
+		case err == nil:
+			s.answered.Store(c.answers.Add(1))
+			return nil
+		case code == codes.Unavailable && server.Addr == nil: // it was not sent
+			c.drop(s)
+		case code == codes.DeadlineExceeded && s.answered.Load() <= before && c.answers.Load() > before: // only this server is silent
+			s.avoid()
+			c.drop(s)
+			return err
+		case needsLogin(rpctypes.Error(err)) && c.logins.user != "" && logins < maxLogins:
+			logins++
+			if err := c.refreshLogin(ctx, token); err != nil {
+				return err
+			}
+		default:
+			return err
+		}
+	}
+}
+
+// newStream is a grpc.StreamClientInterceptor.
+func (c *connector) newStream(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	if c.logins.user != "" && ctx.Value(streamKey{}) == nil {
+		if err := c.refreshLogin(ctx, c.logins.current()); err != nil {
+			return nil, err
+		}
+	}
+	for {
+		s, err := c.pick(ctx, waitsForReady(opts))
+		if err != nil {
+			return nil, err
+		}
+		stream, err := s.NewStream(withToken(ctx, c.logins.current()), desc, method, append(slices.Clip(opts), grpc.WaitForReady(false))...)
+		if status.Code(err) != codes.Unavailable {
+			return stream, err
+		}
+		c.drop(s)
+	}
+}
+
+// refreshLogin replaces the token stale, at any member.
+func (c *connector) refreshLogin(ctx context.Context, stale string) error {
+	return c.logins.refresh(ctx, stale, func() (string, error) {
+		ctx, cancel := context.WithTimeout(c.life, loginTimeout)
+		defer cancel()
+		return loginWithRetry(ctx, func() (string, error) {
+			s, err := c.pick(ctx, true)
+			if err != nil {
+				return "", err
+			}
+			return c.logins.authenticate(ctx, s)
+		})
+	})
+}
+
+func waitsForReady(opts []grpc.CallOption) bool {
+	return slices.ContainsFunc(opts, func(o grpc.CallOption) bool {
+		f, ok := o.(grpc.FailFastCallOption)
+		return ok && !f.FailFast
+	})
+}
+
+// pick returns the connections in turn. It fails once no endpoint could be connected, except that
+// with wait it waits for servers that are merely unreachable.
+func (c *connector) pick(ctx context.Context, wait bool) (*serverConn, error) {
+	for {
+		c.mu.Lock()
+		for range c.routes {
+			c.turn = (c.turn + 1) % len(c.routes)
+			if s := c.routes[c.turn].conn; s != nil {
+				c.mu.Unlock()
+				return s, nil
+			}
+		}
+		changed, err := c.changed, c.failure(wait)
+		c.mu.Unlock()
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, status.FromContextError(ctx.Err()).Err()
+		}
+	}
+}
+
+// failure returns the error of pick while there is no connection, or nil to wait. c.mu is held.
+// Callers get only the text of what an unverified server has answered, so that none acts on it.
+func (c *connector) failure(wait bool) error {
+	if c.verdict != nil || slices.ContainsFunc(c.routes, func(r *route) bool { return r.err == nil }) {
+		return c.verdict
+	}
+	for _, r := range c.routes {
+		if isPermanent(r.err) {
+			return fmt.Errorf("%w: %s: %v", driver.ErrUnavailable, r.endpoint, r.err)
+		} else if isRejection(r.err) {
+			return fmt.Errorf("%s: %w", r.endpoint, r.err)
+		}
+	}
+	if wait {
+		return nil
+	}
+	return status.Error(codes.Unavailable, status.Convert(c.routes[0].err).Message())
+}

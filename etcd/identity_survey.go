@@ -1,0 +1,233 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
+)
+
+// vote is the cluster that an address, a name with its addresses, or a whole URL leads to.
+type vote struct {
+	id        string // empty if there is an error, or no answer yet
+	err       error
+	conn      *serverConn // to a server of that cluster
+	reached   bool        // a server accepted a connection
+	denied    bool        // a server answered with an error that will last
+	mixed     bool        // the servers belong to several clusters
+	unanimous bool        // every server answered with id
+}
+
+func idsOf(votes []vote) []string {
+	ids := make([]string, len(votes))
+	for i, v := range votes {
+		ids[i] = v.id
+	}
+	return ids
+}
+
+// tally combines votes. The error is permanent only if that of every vote is.
+func tally(votes []vote) vote {
+	var all vote
+	var failed []errclass.Attempt
+	lead := 0 // of the servers that accept the user over those that refuse it
+	all.id, _, all.err = clusterpin.Choose(idsOf(votes))
+	all.unanimous = true
+	for _, v := range votes {
+		all.reached, all.denied = all.reached || v.reached, all.denied || v.denied
+		all.mixed = all.mixed || v.mixed || v.id != "" && v.id != all.id
+		all.unanimous = all.unanimous && v.unanimous && v.id == all.id
+		switch {
+		case v.id != "" && v.id == all.id:
+			all.conn = cmp.Or(all.conn, v.conn)
+			lead++
+		case v.err != nil:
+			failed = append(failed, errclass.Attempt{Err: classifyError(v.err)})
+			if refused(v.err) {
+				lead--
+			}
+		}
+	}
+	if all.id != "" && lead < 0 { // the members of one cluster have the same users
+		all.id, all.err, all.mixed = "", fmt.Errorf("%w; most refuse this user", clusterpin.ErrMixed), true
+	}
+	if all.id == "" && all.err == nil {
+		all.err = errclass.Login(failed...)
+	}
+	return all
+}
+
+// tieWait is how long Open waits for the other half of the servers once one half agrees.
+const tieWait = time.Second
+
+// collect asks n voters at once. With early it returns as soon as the rest cannot outvote a cluster.
+func collect(n int, early bool, ask func(i int) vote) []vote {
+	votes, arrived, done := make([]vote, n), make([]vote, n), make(chan int, n)
+	for i := range n {
+		go func() {
+			arrived[i] = ask(i)
+			done <- i
+		}()
+	}
+	var tie <-chan time.Time
+	counts := make(map[string]int)
+	for range n {
+		select {
+		case i := <-done:
+			votes[i] = arrived[i]
+			id := votes[i].id
+			switch counts[id]++; {
+			case !early || id == "":
+			case 2*counts[id] > n:
+				return votes
+			case 2*counts[id] == n:
+				tie = time.After(tieWait)
+			}
+		case <-tie:
+			return votes
+		}
+	}
+	return votes
+}
+
+// survey asks every address of every endpoint for its cluster, and returns a vote for each
+// endpoint. After Open it asks only the addresses that DNS confirms now, and waits for all.
+func (c *connector) survey(ctx context.Context, opening bool) []vote {
+	lookup := net.DefaultResolver.LookupHost
+	if opening {
+		lookup = c.dialer.Lookup
+	}
+	return collect(len(c.routes), opening, func(i int) vote {
+		endpoint := c.routes[i].endpoint
+		host, port, err := net.SplitHostPort(endpoint)
+		if err != nil || !c.direct {
+			return c.ask(ctx, endpoint, endpoint)
+		}
+		ips, err := lookup(ctx, host)
+		if err != nil {
+			return vote{err: err}
+		}
+		if opening && len(ips) == 1 { // several names may share it, and the dialer must know which one to follow
+			return c.ask(ctx, endpoint, endpoint)
+		}
+		votes := collect(len(ips), opening, func(i int) vote { return c.ask(ctx, endpoint, net.JoinHostPort(ips[i], port)) })
+		return tally(inUsedFamilies(ips, votes))
+	})
+}
+
+// inUsedFamilies leaves out IPv4 or IPv6 if only the other reaches a server, as with localhost.
+func inUsedFamilies(ips []string, votes []vote) (kept []vote) {
+	used := make(map[bool]bool)
+	for i, v := range votes {
+		if v.reached {
+			used[strings.Contains(ips[i], ":")] = true
+		}
+	}
+	for i, v := range votes {
+		if len(used) == 0 || used[strings.Contains(ips[i], ":")] {
+			kept = append(kept, v)
+		}
+	}
+	return kept
+}
+
+func (c *connector) ask(ctx context.Context, endpoint, addr string) vote {
+	s, err := c.dial(ctx, endpoint, addr)
+	if err != nil {
+		return vote{err: err}
+	}
+	id, err := c.identify(ctx, s)
+	return vote{id: id, err: err, conn: s, reached: s.socket.Load() != nil, denied: isPermanent(err) || errors.Is(err, errNoRaftTerm), unanimous: err == nil}
+}
+
+// errMarked means that a marker was written, so the servers must be asked again: those without
+// one may belong to different clusters.
+var errMarked = fmt.Errorf("%w: the cluster's marker key keeps changing", driver.ErrUnavailable)
+
+// open pins a cluster and connects to it.
+func (c *connector) open(ctx context.Context) error {
+	if c.direct {
+		if err := c.dialer.Await(ctx, c.config.Endpoints, 0); err != nil {
+			return err
+		}
+	}
+	c.turn = rand.N(len(c.routes))
+	pause := backoff.Exponential{Min: 20 * time.Millisecond, Max: time.Second}
+	for began, attempt := time.Now(), 1; ; attempt++ {
+		v := c.tryOpen(ctx)
+		switch {
+		case v.err == nil:
+			for _, r := range c.routes {
+				c.bg.Go(func() { c.maintain(r) })
+			}
+			return nil
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case errors.Is(v.err, errMarked) && attempt < 20:
+			continue
+		case v.mixed && attempt < 3: // another Locker may just have written the marker
+		case v.mixed && c.readOnly: // Checkup reports it, and every request fails
+			c.verdict = v.err
+			return nil
+		case v.mixed, v.denied, time.Since(began) >= requestTimeout:
+			return v.err
+		case attempt > 1 && c.logins.user == "" && !cannotServe(v.err): // only a login waits for a connection
+			return v.err
+		}
+		if !backoff.Sleep(ctx, pause.Next()) {
+			return errors.Join(ctx.Err(), v.err)
+		}
+	}
+}
+
+func (c *connector) tryOpen(ctx context.Context) vote {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	votes := c.survey(ctx, true)
+	all := tally(votes)
+	if all.err != nil {
+		return all
+	}
+	if !isMarked(all.id) && !c.readOnly {
+		ctx, cancel := context.WithTimeout(withToken(ctx, all.conn.token), requestTimeout)
+		defer cancel()
+		if _, err := createMarker(ctx, all.conn.kv(), c.markerKey); !refused(err) { // Open needs neither space nor write access
+			return vote{err: cmp.Or(err, errMarked)}
+		}
+	}
+	c.pin.Set(all.id)
+	for i, v := range votes {
+		if v.id == all.id {
+			c.install(c.routes[i], nil, v.conn)
+		}
+	}
+	return all
+}
+
+// reconsider finds out whether the cluster was replaced, or refuses this client at every address.
+func (c *connector) reconsider() {
+	ctx, cancel := context.WithTimeout(c.life, dialer.CallbackTimeout)
+	defer cancel()
+	votes := c.survey(ctx, false)
+	all := tally(votes)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch c.verdict = nil; {
+	case slices.ContainsFunc(c.routes, isConnected):
+	case all.unanimous && c.pin.Follow(idsOf(votes)):
+		c.logins.use(all.conn.token)
+	case isPermanent(all.err) && c.allRefuse():
+		c.verdict = all.err
+	}
+}
