@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,28 +14,28 @@ import (
 )
 
 const (
-	// racers is how many writes a race has. Each may cost a second on SeaweedFS.
-	racers = 4
-	// raceTimeout allows for those seconds. Each repetition of a race gets that much more.
+	// racers is how many writes a race has. On SeaweedFS each loser adds a second or more.
+	racers = 2
+	// raceTimeout limits a race's writes. Each repetition gets that much more.
 	raceTimeout = 5 * time.Second
 	// maxRaceRetries is how often a race that proves nothing is repeated.
-	maxRaceRetries = 5
+	maxRaceRetries = 6
 )
 
-// racedConditions has each condition twice, since a server may pass one race by chance.
-var racedConditions = []string{"If-Match", "If-None-Match", "If-Match", "If-None-Match"}
+// racedConditions has each condition several times, since a server may pass one race by chance.
+var racedConditions = slices.Repeat([]string{"If-Match", "If-None-Match"}, 4)
 
 var (
-	errNoWinner        = fmt.Errorf("%w: none of several simultaneous test writes was confirmed", lock.ErrUnavailable)
-	errNoOverlap       = fmt.Errorf("%w: the test writes could not be sent simultaneously", lock.ErrUnavailable)
-	errRivalsThrottled = fmt.Errorf("%w: the server throttles simultaneous test writes", lock.ErrUnavailable)
+	errNoWinner       = fmt.Errorf("%w: neither of two simultaneous test writes was confirmed", lock.ErrUnavailable)
+	errNoOverlap      = fmt.Errorf("%w: the test writes could not be sent simultaneously", lock.ErrUnavailable)
+	errRivalThrottled = fmt.Errorf("%w: the server throttles simultaneous test writes", lock.ErrUnavailable)
 
 	errSerialClient = errors.New(`the S3 client sends one request at a time, so it cannot test that conditional writes are atomic: ` +
 		`allow it more connections, or run "interlock doctor"`)
 )
 
 // checkAtomic refuses a server that checks a condition first and stores the object later. It sends
-// writes with the same condition at once, and two of them must never be applied.
+// pairs of writes with the same condition, of which only one may be applied.
 func (b *bucket) checkAtomic(ctx context.Context) error {
 	// The races get a bucket of their own, so that b keeps neither their connections nor their times.
 	client := b.client.Options()
@@ -81,13 +80,13 @@ type racer struct {
 	err     error
 }
 
-// race returns nil if the server has applied one write and rejected its rivals, and ErrUnsupported
-// if it has applied several. Any other error says why the race proves nothing.
+// race returns nil if the server has applied one write and rejected its rival, and ErrUnsupported
+// if it has applied both. Any other error says why the race proves nothing.
 func (b *bucket) race(ctx context.Context, condition string, timeout time.Duration) error {
 	err := b.raceOnce(ctx, condition, timeout)
-	if errors.Is(err, errRivalsThrottled) && backoff.Sleep(ctx, writeInterval) {
-		if err = b.raceOnce(ctx, condition, timeout); errors.Is(err, errRivalsThrottled) {
-			return nil // that is how this server rejects them
+	if errors.Is(err, errRivalThrottled) && backoff.Sleep(ctx, writeInterval) {
+		if err = b.raceOnce(ctx, condition, timeout); errors.Is(err, errRivalThrottled) {
+			return nil // that is how this server rejects a rival
 		}
 	}
 	return err
@@ -108,53 +107,49 @@ func (b *bucket) raceOnce(ctx context.Context, condition string, timeout time.Du
 		writes = b.putTogether(ctx, p.key, version, timeout)
 	}
 	stored := p.get(ctx) // shows a write whose confirmation was lost
-	var applied, confirmed, overlapped, throttled, unknown int
+	var applied, confirmed int
 	var failure error
 	for _, w := range writes {
 		if w.err == nil || w.data == stored.Data {
 			applied++
 		}
-		switch {
-		case w.err == nil:
+		if w.err == nil {
 			confirmed++
-		case isThrottled(w.err):
-			throttled++
-		case !isConflict(w.err) && w.arrived:
-			unknown++
-		}
-		if w.err != nil && !isConflict(w.err) {
+		} else if !isConflict(w.err) {
 			failure = w.err
-		} else if w.arrived {
-			overlapped++
 		}
 	}
 	switch {
 	case applied > 1:
-		return fmt.Errorf("%w: the server's conditional writes are not atomic: it applied %d of %d simultaneous writes with the same %s, "+
-			"so two processes could hold one lock: upgrade it (SeaweedFS to 4.18 or newer), or use another store", lock.ErrUnsupported, applied, racers, condition)
+		return fmt.Errorf("%w: the server's conditional writes are not atomic: it applied two simultaneous writes with the same %s, "+
+			"so two processes could hold one lock: upgrade it (SeaweedFS to 4.18 or newer), or use another store", lock.ErrUnsupported, condition)
 	case p.err != nil:
 		return p.err
+	case confirmed == 1 && isThrottled(failure):
+		return errRivalThrottled
+	case failure != nil:
+		return b.classifyOpenError(failure, "PutObject")
 	case confirmed == 0:
-		return cmp.Or(b.classifyOpenError(failure, "PutObject"), errNoWinner)
-	case overlapped > 1 && unknown < racers/2:
-		return nil
-	case throttled == racers-1:
-		return errRivalsThrottled
+		return errNoWinner
+	case slices.ContainsFunc(writes, func(w racer) bool { return !w.arrived }):
+		return errNoOverlap
 	}
-	return cmp.Or(b.classifyOpenError(failure, "PutObject"), errNoOverlap)
+	return nil
 }
 
 // putTogether sends each write once, so that every reply belongs to the race.
 func (b *bucket) putTogether(ctx context.Context, key, version string, timeout time.Duration) []racer {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	writes, start := make([]racer, racers), newBarrier()
+	writes, start := make([]racer, racers), newBarrier(timeout/20)
 	var wg sync.WaitGroup
 	for i := range writes {
 		wg.Go(func() {
 			c := probeChange(key, version)
 			_, err := await.Call(ctx, func() (object, error) { return b.putObject(ctx, c, start.holdBody(i)) }, nil)
-			writes[i] = racer{data: c.Data, arrived: start.arrived[i].Load(), err: err}
+			// A server may reject a write by its headers, if it is receiving a rival.
+			arrived := start.arrived[i].Load() || isConflict(err) && !start.isOpen()
+			writes[i] = racer{data: c.Data, arrived: arrived, err: err}
 		})
 	}
 	wg.Wait()

@@ -10,38 +10,42 @@ import (
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-const (
-	// barrierTimeout is how long the first racer waits for the others to connect.
-	barrierTimeout = 250 * time.Millisecond
-	// barrierDelay gives the server time to act on the headers of the last.
-	barrierDelay = 30 * time.Millisecond
-)
+// barrierDelay gives the server time to act on the headers of the second racer.
+const barrierDelay = 30 * time.Millisecond
 
-// barrier holds the bodies of the racers back until all have sent their headers. A server that
+// barrier holds the bodies of the racers back until both have sent their headers. A server that
 // checks the condition before it reads the body then fails for certain. Any other gets the writes
 // at the same moment, however long each took to connect.
 type barrier struct {
 	arrived [racers]atomic.Bool
 	count   atomic.Int64
+	timeout time.Duration // of the first racer's wait for its rival
 	opened  chan struct{}
 	open    func()
 }
 
-func newBarrier() *barrier {
+func newBarrier(timeout time.Duration) *barrier {
 	opened := make(chan struct{})
-	return &barrier{opened: opened, open: sync.OnceFunc(func() { close(opened) })}
+	return &barrier{timeout: timeout, opened: opened, open: sync.OnceFunc(func() { close(opened) })}
+}
+
+func (b *barrier) isOpen() bool {
+	select {
+	case <-b.opened:
+		return true
+	default:
+		return false
+	}
 }
 
 func (b *barrier) wait(racer int) {
-	select {
-	case <-b.opened:
+	if b.isOpen() {
 		return
-	default:
 	}
 	b.arrived[racer].Store(true)
 	switch b.count.Add(1) {
 	case 1:
-		time.AfterFunc(barrierTimeout, b.open)
+		time.AfterFunc(b.timeout, b.open)
 	case racers:
 		time.AfterFunc(barrierDelay, b.open)
 	}

@@ -141,7 +141,7 @@ func TestOpen_VerdictHoldsOnlyForItsServerAndHour(t *testing.T) {
 func TestOpen_RequestsAreAsDocumented(t *testing.T) {
 	inMemory(t, func(t *testing.T, m *memoryMock) {
 		for range 2 {
-			for _, want := range []string{"24 of 36", "5 of 9"} {
+			for _, want := range []string{"26 of 46", "5 of 9"} {
 				m.mustOpen(t)
 				if got := fmt.Sprint(m.puts.Swap(0), " of ", m.requests.Swap(0)); got != want {
 					t.Errorf("%s requests are PUTs, want %s", got, want)
