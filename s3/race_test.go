@@ -218,7 +218,6 @@ func TestOpen_OneWriteASecondIsAccepted(t *testing.T) {
 			if took := time.Since(began); took > limit {
 				t.Errorf("Open took %v, want at most %v", took, limit)
 			}
-			t.Log(time.Since(began))
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/httpconn"
+	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
 const (
@@ -26,10 +27,10 @@ const (
 	openPause = 300 * time.Millisecond
 )
 
-// send makes a request other than a renewal, with retries. It returns when ctx ends, even if the
+// send makes a request, with retries. It returns when ctx ends, even if the
 // user's client or a credential process hangs.
 func send[T any](ctx context.Context, b *bucket, request func(context.Context) (T, error)) (T, error) {
-	return retry(ctx, b, false, func() (T, error) {
+	return retry(ctx, b, lease.IsRenewal(ctx), func() (T, error) {
 		return await.Call(ctx, func() (T, error) { return httpconn.Do(ctx, b.monitor, request) }, nil)
 	})
 }

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -65,7 +64,6 @@ func TestOpen_RaceOnRealServers_Extra(t *testing.T) {
 }
 
 func TestBucketSettings_MinIO_Extra(t *testing.T) {
-	t.Setenv("MINIO_KMS_SECRET_KEY", "locks:"+base64.StdEncoding.EncodeToString(make([]byte, 32)))
 	server := testserver.NeedMinIO(t)
 	admin, _ := openStore(t, adminURL(server))
 	client, url := admin.bucket.client, deploy(t, server)
