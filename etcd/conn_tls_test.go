@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // Somebody will renew a certificate that has expired, and waiters go on then. That of a
@@ -46,4 +47,17 @@ func TestWrongCertificates(t *testing.T) {
 			t.Errorf("%v; want one that says %q, and is temporary: %t", err, c.says, c.passes)
 		}
 	}
+}
+
+func TestConfirm_TLSConnectionIsCut_Reconnects(t *testing.T) {
+	t.Parallel()
+	e := testserver.NeedEtcd(t, testserver.EtcdOptions{TLS: true})
+	_, proxy := proxied(t, e)
+	url, certs := "etcds://"+proxy.Addr(), e.Certs()
+	if _, err := lock.Open(t.Context(), url); !errors.Is(err, lock.ErrRefused) {
+		t.Errorf("without the CA: %v, want ErrRefused", err)
+	}
+	h := acquire(t, openURL(t, url+"?ca="+certs.CA+"&cert="+certs.Cert+"&key="+certs.Key), "n")
+	proxy.Cut()
+	must(t, h.Confirm(t.Context()))
 }
