@@ -25,7 +25,7 @@ func probe() []bson.M { return []bson.M{statement(&lease.Change{Key: probeKey, V
 
 // open checks the server, the collection and the rights, and creates the TTL index.
 func (c *collection) open(ctx context.Context) error {
-	reply, err := c.firstCall(ctx, func(ctx context.Context) (bson.Raw, error) { return c.run(ctx, bson.D{{Key: "hello", Value: 1}}) })
+	reply, err := c.firstCall(ctx, c.hello)
 	if err != nil {
 		return c.classifyError(err)
 	}
@@ -85,7 +85,7 @@ func (s *store) Checkup(ctx context.Context) (all []checkup.Finding, err error) 
 	if err == nil {
 		_, err = c.run(ctx, bson.D{{Key: "explain", Value: c.command("update", bson.M{"updates": probe()})}, {Key: "verbosity", Value: "queryPlanner"}})
 	}
-	if err == nil {
+	if err == nil || hasCode(err, codeNoCollection) { // mongos explains nothing without the database
 		_, err = c.Read(ctx, []string{probeKey})
 	}
 	if err = c.classifyError(err); errors.Is(err, lock.ErrRefused) {

@@ -69,17 +69,21 @@ func (c *collection) command(name string, fields bson.M) bson.D {
 
 // run leaves out the session of ctx, whose transaction belongs to the caller.
 func (c *collection) run(ctx context.Context, command bson.D) (bson.Raw, error) {
-	return c.db.RunCommand(mongo.NewSessionContext(ctx, nil), command).Raw()
+	return withGrace(ctx, c, func(ctx context.Context) (bson.Raw, error) {
+		return c.db.RunCommand(mongo.NewSessionContext(ctx, nil), command).Raw()
+	})
 }
 
 // query is run for a command that returns a cursor.
-func (c *collection) query(ctx context.Context, command bson.D) (all []bson.Raw, err error) {
-	ctx = mongo.NewSessionContext(ctx, nil)
-	cursor, err := c.db.RunCommandCursor(ctx, command)
-	if err == nil {
-		err = cursor.All(ctx, &all)
-	}
-	return all, err
+func (c *collection) query(ctx context.Context, command bson.D) ([]bson.Raw, error) {
+	return withGrace(ctx, c, func(ctx context.Context) (all []bson.Raw, err error) {
+		ctx = mongo.NewSessionContext(ctx, nil)
+		cursor, err := c.db.RunCommandCursor(ctx, command)
+		if err == nil {
+			err = cursor.All(ctx, &all)
+		}
+		return all, err
+	})
 }
 
 // Read is linearizable: the server proves with a majority write that it is still the primary. It
@@ -93,9 +97,27 @@ func (c *collection) Read(ctx context.Context, keys []string) ([]lease.Snapshot,
 	if err != nil {
 		return nil, err
 	} else if len(found) == 0 {
-		return nil, errNoClock
+		now, err := c.mongosClock(ctx)
+		return inOrder(keys, nil, now), err
 	}
 	return inOrder(keys, found, found[0].Now), nil
+}
+
+// mongosClock is for a database that does not exist, on which mongos may run no pipeline at all.
+func (c *collection) mongosClock(ctx context.Context) (time.Time, error) {
+	reply, err := c.hello(ctx)
+	if err != nil {
+		return time.Time{}, c.classifyError(err)
+	}
+	now, ok := reply.Lookup("localTime").TimeOK()
+	if !ok || !c.server.isMongos() || !c.opened { // Open has created the database
+		return now, c.classifyError(errNoClock)
+	}
+	return now, nil
+}
+
+func (c *collection) hello(ctx context.Context) (bson.Raw, error) {
+	return c.run(ctx, bson.D{{Key: "hello", Value: 1}})
 }
 
 // Peek reads without that proof, and with a command that costs the server less.
@@ -138,7 +160,7 @@ func (c *collection) snapshots(ctx context.Context, command bson.D) ([]lease.Sna
 	snapshots := make([]lease.Snapshot, len(documents))
 	for i, document := range documents {
 		if snapshots[i], err = snapshot(document); err != nil {
-			return nil, err
+			return nil, c.classifyError(err)
 		}
 	}
 	return snapshots, nil

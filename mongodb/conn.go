@@ -22,6 +22,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 const (
@@ -38,6 +39,8 @@ type conn struct {
 
 	unreachable context.Context // ends, with the cause, if the first check of every server has failed
 	pinging     atomic.Bool
+
+	answers, overdue atomic.Int64 // counts of commands: see withGrace
 }
 
 type dialFunc dialer.DialFunc
@@ -75,7 +78,7 @@ func (c *conn) monitor(o *options.ClientOptions) *event.ServerMonitor {
 	c.unreachable, giveUp = context.WithCancelCause(context.Background())
 	var mu sync.Mutex
 	failed := make(map[string]bool)
-	var failures error
+	var attempts []errclass.Attempt
 	var reached bool
 	note := func(connection string, err error) {
 		mu.Lock()
@@ -87,11 +90,9 @@ func (c *conn) monitor(o *options.ClientOptions) *event.ServerMonitor {
 		if err = fmt.Errorf("%s: %w", addr, err); errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 			err = fmt.Errorf("%w (check that tls in the URL fits the server)", err)
 		}
-		if failures != nil {
-			err = fmt.Errorf("%w; %w", failures, err)
-		}
-		if failed[addr], failures = true, err; len(failed) == len(o.Hosts) {
-			giveUp(failures)
+		attempts = append(attempts, errclass.Attempt{Err: errclass.Classify(err, func(error) bool { return false })})
+		if failed[addr] = true; len(failed) == len(o.Hosts) {
+			giveUp(errclass.Login(attempts...))
 		}
 	}
 	return &event.ServerMonitor{

@@ -41,6 +41,10 @@ func hasText(err error, text string) bool {
 
 // classifyError gives an error its class and its remedy.
 func (c *collection) classifyError(err error) error {
+	return errclass.Doubt(c.dialer, c.classifyAnswer(err))
+}
+
+func (c *collection) classifyAnswer(err error) error {
 	switch {
 	case err == nil:
 	case hasCode(err, codeLoginFailed, codeNoMechanism), hasText(err, "(AtlasError) bad auth"):

@@ -9,7 +9,7 @@ import (
 )
 
 func TestClassifyError_FailedLogin_Refused(t *testing.T) {
-	c := &collection{opened: true}
+	c := &collection{conn: new(conn), opened: true}
 	for _, err := range []mongo.CommandError{
 		{Code: 18, Name: "AuthenticationFailed"},
 		{Code: 334, Name: "MechanismUnavailable"},

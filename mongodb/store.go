@@ -71,7 +71,8 @@ type server struct {
 	WireVersion int      `bson:"maxWireVersion"`
 }
 
-func (s *server) isReplicated() bool { return s.SetName != "" || s.Msg == "isdbgrid" }
+func (s *server) isReplicated() bool { return s.SetName != "" || s.isMongos() }
+func (s *server) isMongos() bool     { return s.Msg == "isdbgrid" }
 
 // guarantees promises no failover through mongos, which does not tell what its shards are made of.
 // With an arbiter, the members that remain may elect a primary, but be too few to confirm its writes.
