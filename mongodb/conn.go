@@ -22,7 +22,6 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 const (
@@ -78,7 +77,7 @@ func (c *conn) monitor(o *options.ClientOptions) *event.ServerMonitor {
 	c.unreachable, giveUp = context.WithCancelCause(context.Background())
 	var mu sync.Mutex
 	failed := make(map[string]bool)
-	var attempts []errclass.Attempt
+	var failures []error
 	var reached bool
 	note := func(connection string, err error) {
 		mu.Lock()
@@ -90,9 +89,9 @@ func (c *conn) monitor(o *options.ClientOptions) *event.ServerMonitor {
 		if err = fmt.Errorf("%s: %w", addr, err); errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 			err = fmt.Errorf("%w (check that tls in the URL fits the server)", err)
 		}
-		attempts = append(attempts, errclass.Attempt{Err: errclass.Classify(err, func(error) bool { return false })})
+		failures = append(failures, err)
 		if failed[addr] = true; len(failed) == len(o.Hosts) {
-			giveUp(errclass.Login(attempts...))
+			giveUp(unreachableError(failures))
 		}
 	}
 	return &event.ServerMonitor{

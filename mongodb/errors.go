@@ -61,6 +61,21 @@ func (c *collection) classifyAnswer(err error) error {
 	})
 }
 
+// unreachableError names the failure of each server. It is a refusal only if all of them are.
+func unreachableError(failures []error) error {
+	attempts := make([]errclass.Attempt, len(failures))
+	for i, failure := range failures {
+		attempts[i].Err = errclass.Classify(failure, func(error) bool { return false })
+	}
+	err := errclass.Login(attempts...)
+	for _, failure := range failures {
+		if !hasText(err, failure.Error()) {
+			err = fmt.Errorf("%w; %v", err, failure)
+		}
+	}
+	return err
+}
+
 func (c *collection) role() string {
 	return fmt.Sprintf(`the role that this creates: db.getSiblingDB(%[1]q).createRole({role: "interlock", roles: [], privileges: [{resource: {db: %[1]q, collection: %[2]q}, `+
 		`actions: ["find", "insert", "update", "listIndexes", "createIndex"]}]})`, c.db.Name(), c.name)
