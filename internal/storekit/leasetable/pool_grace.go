@@ -23,6 +23,7 @@ func (c graceConn) run(ctx context.Context, statement func(context.Context) erro
 			c.member.interrupted.Store(true)
 			cancel()
 		})
+		c.pool.own.Replace() // now, since a statement that is blocked may hold row locks
 	})
 	err := statement(detached)
 	if !stop() {
