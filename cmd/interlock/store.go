@@ -52,7 +52,7 @@ var parameterName = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
 	options passfile pgbouncer port require_auth requirepeer role schema search_path service servicefile
 	synchronous_commit target_session_attrs timezone
 	charset collation loc parseTime serverTimezone socket sql_mode time_zone tls unix_socket useSSL
-	endpoint path_style profile region
+	endpoint kmskeyid path_style profile region ssetype
 	appName authMechanism\w* authSource collection compressors directConnection journal loadBalanced
 	m(ax|in)PoolSize readConcernLevel readPreference\w* replicaSet retry(Reads|Writes) srv[A-Z]\w+ tls[A-Z]\w+ w [a-z]\w+MS
 	pool_\w+ ssl\w* timeout [a-z]+(_t|T)imeout`), "|") + `)$`)
