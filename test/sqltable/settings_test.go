@@ -155,7 +155,7 @@ func TestTimeoutCancelsOnlyDirectStatements(t *testing.T) {
 	t.Parallel()
 	d := startPostgres(t)
 	pooler := testserver.NeedPgBouncer(t, d.server.(*testserver.Postgres), "transaction")
-	for url, want := range map[string]int32{d.source: 2, pooler.URL(): 1} {
+	for url, want := range map[string]int32{d.source: 3, pooler.URL(): 2} { // with the replacement
 		config, err := pgxpool.ParseConfig(url)
 		must(t, err)
 		var dials atomic.Int32
