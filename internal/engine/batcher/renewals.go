@@ -112,7 +112,7 @@ func (q *renewalQueue) pop(now driver.Instant, delay time.Duration) *Renewal {
 func (q *renewalQueue) admit(next *queue, size, exclusive int, delay time.Duration) {
 	for now := driver.Now(); len(q.all) > 0 && size > 0 && exclusive > 0; {
 		r := q.pop(now, delay)
-		if !r.OnSend(r, now, delay) {
+		if !r.OnSend(r, now, 2*delay) { // a late renewal needs a read before its write
 			continue
 		}
 		next.push(&r.Request)
