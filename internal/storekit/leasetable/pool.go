@@ -7,6 +7,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/storekit/connpool"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
 const (
@@ -129,7 +130,7 @@ func (p *pool) get(ctx context.Context) (*member, error) {
 		return p.borrower.get(ctx)
 	}
 	for ctx.Err() == nil {
-		m, err := p.own.Get(ctx, false)
+		m, err := p.own.Get(ctx, lease.IsRenewal(ctx))
 		switch {
 		case err != nil:
 			return nil, err
