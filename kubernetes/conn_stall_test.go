@@ -26,7 +26,11 @@ func TestRenew_CallerGivesUpInStallOfFullServerKeepsTheConnection(t *testing.T) 
 			proxy, err := faultproxy.New(server.Listener.Addr().String())
 			must(t, err)
 			t.Cleanup(proxy.Close)
-			l := openURL(t, m.url(t, fixedToken)+"&server=https://"+proxy.Addr())
+			backend, err := lock.OpenBackend(bounded(t), m.url(t, fixedToken)+"&server=https://"+proxy.Addr())
+			must(t, err)
+			l, err := lock.New(backend)
+			must(t, err)
+			defer l.Close()
 			h, err := l.TryAcquire(bounded(t), "held", lock.TTL(time.Hour))
 			must(t, err)
 			_, err = lock.Inspect(bounded(t), l, "held") // on a busy machine net/http may drop a connection after a write
@@ -40,7 +44,7 @@ func TestRenew_CallerGivesUpInStallOfFullServerKeepsTheConnection(t *testing.T) 
 			})
 			for _, timeout := range []time.Duration{1000, 50, 50, 50, 50, 50} {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout*time.Millisecond)
-				if _, err := lock.Inspect(ctx, l, "other"); err == nil {
+				if _, err := backend.(*store).leases.Read(ctx, []string{"other"}); err == nil { // below the lease layer, which would lengthen the timeout
 					t.Error("a call succeeded during the stall")
 				}
 				cancel()

@@ -21,7 +21,7 @@ func TestRenew_CallerGivesUpInStallOfFullServerKeepsTheConnection(t *testing.T) 
 	proxy, err := faultproxy.New(m.Listener.Addr().String())
 	expect.OK(t, err)
 	t.Cleanup(proxy.Close)
-	_, l := openStore(t, "s3://key:S3CR3T@shop/locks?endpoint=http://"+proxy.Addr())
+	s, l := openStore(t, "s3://key:S3CR3T@shop/locks?endpoint=http://"+proxy.Addr())
 	h, err := l.TryAcquire(expect.Context(t), "held", lock.TTL(time.Hour))
 	expect.OK(t, err)
 	_, err = lock.Inspect(expect.Context(t), l, "held") // on a busy machine net/http may drop a connection after a write
@@ -35,7 +35,7 @@ func TestRenew_CallerGivesUpInStallOfFullServerKeepsTheConnection(t *testing.T) 
 	})
 	for _, timeout := range []time.Duration{1000, 50, 50, 50, 50, 50} {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout*time.Millisecond)
-		if _, err := lock.Inspect(ctx, l, "other"); err == nil {
+		if _, err := s.bucket.Read(ctx, []string{"other"}); err == nil { // below the lease layer, which would lengthen the timeout
 			t.Error("a call succeeded during the stall")
 		}
 		cancel()
