@@ -234,9 +234,20 @@ func (c *connector) replaceAll() {
 		c.bg.Go(func() {
 			ctx, cancel := context.WithTimeout(c.life, dialTimeout+requestTimeout)
 			defer cancel()
-			_ = c.connect(ctx, r)
+			if !c.waitsOnlyForLogin(r) {
+				_ = c.connect(ctx, r)
+			}
 		})
 	}
+}
+
+// waitsOnlyForLogin reports whether r's connection works while a login is slow. A new connection
+// would give the busy server another password to check.
+func (c *connector) waitsOnlyForLogin(r *route) bool {
+	ctx, cancel := context.WithTimeout(c.life, loginTime)
+	defer cancel()
+	s, _ := c.connOf(r)
+	return s != nil && c.logins.pending() && s.checkQuorum(ctx) == nil
 }
 
 // isRejection reports whether a server answered, but cannot be used.

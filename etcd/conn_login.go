@@ -52,6 +52,13 @@ func (l *logins) current() string {
 	return l.token
 }
 
+// pending reports whether requests wait for a login, or share its refusal.
+func (l *logins) pending() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.now != nil
+}
+
 // use makes token the current one, unless it is empty.
 func (l *logins) use(token string) {
 	l.mu.Lock()
@@ -71,19 +78,25 @@ func (l *logins) authenticate(ctx context.Context, s *serverConn) (string, error
 // tryTokens calls read, a quick request on the new connection s, until the server accepts its
 // token. A login is the last resort.
 func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context.Context) error) (err error) {
-	accepts := func(token string, timeout time.Duration) bool {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+	settles := func(token string, timeout time.Duration) bool {
+		reading, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		err = read(withToken(ctx, token))
+		if err = read(withToken(reading, token)); !isTimeout(err) || token == "" {
+			return !needsLogin(err)
+		}
 		// A server waits for the raft index in a token, which another cluster may never reach.
-		return !needsLogin(err) && !isTimeout(err)
+		// One that is slow without a token too is busy, and a login would make that worse.
+		checking, cancel := context.WithTimeout(ctx, loginTime/4)
+		defer cancel()
+		_, busy := s.clusterID(checking)
+		return isTimeout(busy)
 	}
 	if l.user == "" {
-		accepts("", requestTimeout)
+		settles("", requestTimeout)
 		return err
 	}
 	current := l.current()
-	if current != "" && accepts(current, loginTime) {
+	if current != "" && settles(current, loginTime) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
@@ -92,10 +105,12 @@ func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context
 	defer enter(ctx, own.(chan struct{}), loginTimeout)()
 	leave := enter(ctx, l.anyServer, loginTime) // another member's token will do, but that member may be frozen
 	l.mu.Lock()
-	s.token = l.unverified
+	if s.token = l.unverified; l.token != current {
+		s.token = l.token
+	}
 	l.mu.Unlock()
 	if s.token != "" && s.token != current {
-		if leave(); accepts(s.token, loginTime) {
+		if leave(); settles(s.token, loginTime) {
 			return err
 		}
 	}
@@ -104,7 +119,7 @@ func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context
 	l.unverified = cmp.Or(s.token, l.unverified)
 	l.mu.Unlock()
 	if leave(); err == nil {
-		accepts(s.token, requestTimeout)
+		settles(s.token, requestTimeout)
 	}
 	return err
 }
@@ -139,6 +154,7 @@ func (l *logins) refresh(ctx context.Context, stale string, login func() (string
 		cur = &loginCall{done: make(chan struct{})}
 		l.now = cur
 		go func() {
+			defer enter(context.Background(), l.anyServer, time.Millisecond)() // new connections wait for this login too
 			cur.token, cur.err = login()
 			l.finish(cur)
 		}()
@@ -196,7 +212,7 @@ func loginWithRetry(ctx context.Context, login func() (string, error)) (string, 
 	for open, pause := 1, loginTime; ; {
 		select {
 		case a := <-answers:
-			if open--; a.err == nil || open == 0 || ctx.Err() != nil {
+			if open--; a.err == nil || refused(a.err) || open == 0 || ctx.Err() != nil {
 				return a.token, a.err
 			}
 		case <-late.C:

@@ -61,3 +61,17 @@ func TestConfirm_TLSConnectionIsCut_Reconnects(t *testing.T) {
 	proxy.Cut()
 	must(t, h.Confirm(t.Context()))
 }
+
+func TestTryAcquire_UntrustedCertificateAtARememberedAddress_Unavailable(t *testing.T) {
+	t.Parallel()
+	o := testserver.EtcdOptions{TLS: true}
+	ours, foreign := testserver.NeedEtcd(t, o), testserver.NeedEtcd(t, o)
+	a, certs := addressOf(t, ours.Members[0]), ours.Certs()
+	host, endpoint := a.named()
+	l := openURL(t, "etcds://"+endpoint+"?ca="+certs.CA+"&cert="+certs.Cert+"&key="+certs.Key)
+	names.Fail(host)
+	a.passTo(t, foreign)
+	neverGranted(t, 2*time.Second, "n", l)
+	a.passTo(t, ours)
+	acquire(t, l, "n")
+}

@@ -93,7 +93,7 @@ func (a *address) passTo(t *testing.T, e *testserver.Etcd) {
 // named gives the address a host name.
 func (a *address) named() (host, endpoint string) {
 	ip, port, _ := net.SplitHostPort(a.Addr())
-	host = "member" + port + ".test"
+	host = "member" + port + ".interlock.test"
 	names.Set(host, ip)
 	return host, net.JoinHostPort(host, port)
 }
