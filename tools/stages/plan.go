@@ -35,6 +35,9 @@ const (
 	// loadCheck needs 200 writes a second from a server that shares its processors with the client.
 	loadCheck = "alone/^many-held-locks$"
 
+	// stall holds 20,000 locks on one store after another.
+	stall = "^TestStall_ManyLocksAreKept_Long$"
+
 	// subcommands is about half of acceptance.
 	subcommands = "^TestSubcommands$"
 	// These set-ups of the operations matrix have stages of their own.
@@ -88,8 +91,9 @@ var plan = []stage{
 	{"long-others", fullTier("long"), []step{
 		{in: "...", except: suites + mainStores + sqlStores + "test/sim", run: long},
 		{in: "test/sim", run: long, mode: noRace},
-		{in: "test/soak", skip: "^TestStorm_Long$"},
+		{in: "test/soak", skip: "^TestStorm_Long$|" + stall},
 	}},
+	{"stall", fullTier(), []step{{in: "test/soak", run: stall, mode: noRace}}},
 	{"long-checks", fullTier(), []step{
 		{in: "...", except: "conformance memory file", run: "^TestConformance", subtests: longChecks, env: longLoops, extra: true},
 		{in: "memory redis cmd/interlock", run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
