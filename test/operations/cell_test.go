@@ -133,6 +133,14 @@ func (c *Cell) CheckKept() {
 	}
 }
 
+// AllowLossIfLong declares LocksLost if the servers were unavailable for longer than locks survive.
+func (c *Cell) AllowLossIfLong(what string, took time.Duration) {
+	if took > lock.DefaultTTL/2 {
+		c.Note("%s took %v, which no held lock need survive", what, took)
+		c.exceptions = append(c.exceptions, Exception{Outcome: LocksLost, Maybe: true})
+	}
+}
+
 // CheckNewLocks asserts that the running Lockers and the idle one get a new lock within 20 s, and
 // then a one-shot run at its first attempt. If they do not, the outcome is NoNewLocks.
 func (c *Cell) CheckNewLocks() {

@@ -39,7 +39,11 @@ func init() {
 func restartEach(c *Cell) {
 	for _, server := range c.Store.Servers {
 		c.Note("%s restarts", server.Addr())
+		began := time.Now()
 		c.Must(server.Restart())
+		if named("zookeeper")(c.setup) && c.under(TLSRequired) { // on a busy machine, the JVM loads TLS slowly
+			c.AllowLossIfLong("the restart", time.Since(began))
+		}
 		c.AwaitRenewals()
 	}
 }

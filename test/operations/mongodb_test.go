@@ -87,10 +87,7 @@ func mongoCrash(c *Cell) {
 	if others := mongoOf(c).Others(m); len(others) > 0 {
 		killed := time.Now()
 		mongoPrimary(c, others...)
-		if took := time.Since(killed); took > lock.DefaultTTL/2 {
-			c.Note("the election took %v, which no held lock need survive", took)
-			c.exceptions = append(c.exceptions, Exception{Outcome: LocksLost, Maybe: true})
-		}
+		c.AllowLossIfLong("the election", time.Since(killed))
 		checkService(c)
 	}
 	c.Must(m.Restart())
