@@ -283,11 +283,15 @@ func (c *Cell) releaseWithin(ctx context.Context, h *lock.Handle) {
 // takeNewLocks makes each instance take and release a lock of its own. ErrRefused is not returned,
 // since it is an outcome of its own.
 func (c *Cell) takeNewLocks(timeout time.Duration) error {
+	return c.takeNewLocksWith(c.instances, timeout)
+}
+
+func (c *Cell) takeNewLocksWith(instances []instance, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(c.running, timeout)
 	defer cancel()
-	errs := make([]error, len(c.instances))
+	errs := make([]error, len(instances))
 	var taking sync.WaitGroup
-	for i, in := range c.instances {
+	for i, in := range instances {
 		taking.Go(func() {
 			for _, k := range []kind{exclusiveKind, c.tokenKind} {
 				h, err := c.acquire(ctx, lock.Locker.Acquire, in, c.newName(in.role), k)

@@ -154,7 +154,11 @@ func (c *Cell) CheckNewLocks() {
 // CheckOpenLockers is CheckNewLocks without the one-shot run, for a fault that keeps new processes
 // from connecting. It reports whether all Lockers got a lock.
 func (c *Cell) CheckOpenLockers() bool {
-	err := c.takeNewLocks(recoveryTimeout)
+	instances := c.instances
+	if c.under(ConnectionsRefused) { // the idle Locker may have closed its own
+		instances = []instance{c.instance("holder"), c.instance("rival")}
+	}
+	err := c.takeNewLocksWith(instances, recoveryTimeout)
 	if err != nil {
 		c.observe(observation{outcome: NoNewLocks, detail: err.Error()})
 	}

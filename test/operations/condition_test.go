@@ -57,7 +57,7 @@ var conditions = []condition{
 		on: everywhere, begin: startShortCalls,
 	},
 	{
-		name: ConnectionsRefused, meaning: "The servers refuse new connections until the operation is over.",
+		name: ConnectionsRefused, meaning: "The servers refuse new connections until the operation is over. Meanwhile a new process or an idle Locker may get no lock.",
 		on: networked, adapt: routed,
 		begin: func(c *Cell) { c.setMode(faultproxy.Refuse) }, end: func(c *Cell) { c.setMode(faultproxy.Pass) },
 	},
