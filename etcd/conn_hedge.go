@@ -13,6 +13,9 @@ import (
 const (
 	requestTimeout = 5 * time.Second // the longest time for one request
 	maxCopies      = 5               // of a request over the same connections
+	// maxHedged is how many requests may have a recent copy that is unanswered. On a busy server all
+	// answers are late, and a copy of each would keep it busy for good.
+	maxHedged = 8
 )
 
 // hedgeState counts the copies of one request.
@@ -40,7 +43,9 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 	answers := make(chan answer, 2*maxCopies)
 	var generation <-chan struct{} // of the connections that the last copy used
 	reconnected := func() bool { return c.sent.Load() < 2*maxCopies && st.own.generation() != generation }
+	var release func() // frees the request's slot of st.hedging; nil before it has had one
 	start := func() {
+		answered := release
 		generation = st.own.generation()
 		c.sent.Add(1)
 		c.open.Add(1)
@@ -59,6 +64,9 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 			if err == nil || refused(err) {
 				c.open.Add(-1)
 			}
+			if answered != nil {
+				answered()
+			}
 			answers <- answer{res, err}
 		})
 	}
@@ -66,6 +74,7 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 	late := max(c.minDelay, st.latency.hedgeDelay())
 	next := time.NewTimer(late)
 	defer next.Stop()
+	var semaphore chan struct{} // nil unless the first copy is due
 	for failed := int32(0); ; {
 		select {
 		case a := <-answers:
@@ -84,10 +93,19 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 			if st.latency.observeTimeout(late, st.own != nil) {
 				st.own.replaceAll()
 			}
-			if c.sent.Load() < maxCopies {
+			if release == nil {
+				semaphore = st.hedging
+			} else if c.sent.Load() < maxCopies {
 				start()
 			}
 			next.Reset(late)
+		case semaphore <- struct{}{}:
+			semaphore, release = nil, sync.OnceFunc(func() { <-st.hedging })
+			time.AfterFunc(silence, release)
+			next.Reset(late)
+			if c.sent.Load() < maxCopies {
+				start()
+			}
 		case <-generation:
 			if generation = nil; reconnected() {
 				start()

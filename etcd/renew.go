@@ -36,6 +36,10 @@ type renewal struct {
 	err       error // the claims' answers count only if it is nil
 }
 
+// RenewalLimit makes further renewals wait in package lock, where they form full batches. After an
+// election each is a write, and etcd applies those one at a time.
+func (*store) RenewalLimit() (calls, locks int) { return 16, maxBatch }
+
 // renew renews locks. A lock that was detached while its shared lease was being renewed is
 // renewed again: that lease no longer says how long it lasts.
 func (st *store) renew(ctx context.Context, claims []*driver.Claim) {

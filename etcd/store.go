@@ -37,6 +37,7 @@ type store struct {
 	term       atomic.Uint64 // the raft term of the last answer
 	keys       keyCache
 	latency    latencyTracker
+	hedging    chan struct{} // a semaphore: see maxHedged
 	keepAlives keepAliveSender
 	watches    watches
 
@@ -65,7 +66,7 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, own *conn
 	if client.KV == nil || client.Lease == nil || client.Watcher == nil {
 		return nil, fmt.Errorf("%w: client has no connection", lock.ErrInvalid)
 	}
-	st := &store{client: client, minTTL: waitTTL, own: own, prefix: o.keyPrefix()}
+	st := &store{client: client, minTTL: waitTTL, own: own, prefix: o.keyPrefix(), hedging: make(chan struct{}, maxHedged)}
 	if conn := client.ActiveConnection(); conn != nil {
 		st.leaseClient = pb.NewLeaseClient(conn)
 	}
