@@ -25,9 +25,13 @@ import (
 )
 
 const (
-	connectTimeout = 10 * time.Second // unless the URL has one; the driver's is as long as a TTL
-	pingTimeout    = 2 * time.Second
-	closeTimeout   = 250 * time.Millisecond
+	// These two apply unless the URL has others. The driver closes all connections once a heartbeat is
+	// late by connectTimeout, so that covers the stalls which locks survive. Their sum is below the TTL.
+	connectTimeout    = lock.DefaultTTL / 2
+	heartbeatInterval = 5 * time.Second
+
+	pingTimeout  = 2 * time.Second
+	closeTimeout = 250 * time.Millisecond
 )
 
 // conn is a client. For the user's own, the other fields are zero.
@@ -51,6 +55,7 @@ func (f dialFunc) DialContext(ctx context.Context, network, addr string) (net.Co
 func connect(o *options.ClientOptions) (c *conn, err error) {
 	c = &conn{direct: o.Direct != nil && *o.Direct}
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, new(connectTimeout))
+	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, new(heartbeatInterval))
 	c.dialer = dialer.New(dialer.Config{Probe: func(ctx context.Context, name string) error { return probeServer(ctx, o, name) }})
 	if c.client, err = mongo.Connect(o.SetDialer(dialFunc(c.dialer.Dial)).SetServerMonitor(c.monitor(o))); err != nil {
 		c.dialer.Close()
