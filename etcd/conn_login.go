@@ -154,7 +154,7 @@ func (l *logins) refresh(ctx context.Context, stale string, login func() (string
 		cur = &loginCall{done: make(chan struct{})}
 		l.now = cur
 		go func() {
-			defer enter(context.Background(), l.anyServer, time.Millisecond)() // new connections wait for this login too
+			defer enter(context.WithoutCancel(ctx), l.anyServer, time.Millisecond)() // new connections wait for this login too
 			cur.token, cur.err = login()
 			l.finish(cur)
 		}()

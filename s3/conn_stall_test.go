@@ -33,8 +33,8 @@ func TestRenew_CallerGivesUpInStallOfFullServerKeepsTheConnection(t *testing.T) 
 		<-stall.Done()
 		return false
 	})
-	for _, timeout := range []time.Duration{1000, 50, 50, 50, 50, 50} {
-		ctx, cancel := context.WithTimeout(t.Context(), timeout*time.Millisecond)
+	for _, millis := range []int{1000, 50, 50, 50, 50, 50} {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(millis)*time.Millisecond)
 		if _, err := s.bucket.Read(ctx, []string{"other"}); err == nil { // below the lease layer, which would lengthen the timeout
 			t.Error("a call succeeded during the stall")
 		}

@@ -43,7 +43,7 @@ func TestFollow_NeedsAllServersAndTheLongestTTL(t *testing.T) {
 			if p.Miss(); follows("new") || !errors.Is(p.Check("new"), ErrForeign) {
 				t.Fatalf("followed before %v", wait)
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			if follows("new,new,") || follows("new,new,other") || follows(",") {
 				t.Fatal("followed without all servers")
 			}

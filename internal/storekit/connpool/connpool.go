@@ -86,7 +86,7 @@ type member[C comparable] struct {
 // New returns a Pool without connections, which must be closed.
 func New[C comparable](config Config[C]) *Pool[C] {
 	p := &Pool[C]{config: config, open: make(map[C]*member[C])}
-	p.life, p.cancel = context.WithCancel(context.Background())
+	p.life, p.cancel = context.WithCancel(context.Background()) //nolint:gosec // Close calls it
 	return p
 }
 
