@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -26,7 +25,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		return nil, classifyError(err)
 	}
 	rights, err := s.checkRights(ctx)
-	all := slices.Concat(s.unsafe, checkup.Slow(trip, lock.DefaultTTL), rights)
+	all := append(checkup.Slow(trip, lock.DefaultTTL), rights...)
 	if err != nil {
 		return all, err
 	}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -42,16 +41,5 @@ func TestCheckupWithFewRights(t *testing.T) {
 	}
 	if n := infoNumber(t, admin, "rdb_changes_since_last_save"); n != 0 {
 		t.Errorf("%d writes", n)
-	}
-}
-
-func TestCheckup_UnsafeURL_IsReported(t *testing.T) {
-	r := testserver.NeedRedis(t, testserver.RedisOptions{TLS: true})
-	all, err := openStore(t, r.URL()+"?eviction=allow&skip_verify=true&cert="+r.Certs().Cert+"&key="+r.Certs().Key).Checkup(t.Context())
-	must(t, err)
-	for _, want := range []string{"eviction=allow is set", "skip_verify is set"} {
-		if !strings.Contains(fmt.Sprint(all), want) {
-			t.Errorf("no %q in %v", want, all)
-		}
 	}
 }

@@ -29,7 +29,7 @@ func (a *address) client(refuseEviction bool) *ownClient {
 	o := a.Options(dialTimeout, ioTimeout)
 	o.Addrs, o.MasterName, o.IsClusterMode = a.addrs, a.master, a.cluster
 	o.SentinelUsername, o.SentinelPassword = a.sentinelUser, a.sentinelPassword
-	c := &ownClient{dialer: a.OpenDialer(dialTimeout), skipVerify: a.SkipsVerify()}
+	c := &ownClient{dialer: a.OpenDialer(dialTimeout)}
 	switch {
 	case a.cluster:
 		c.nodes = redisconn.NewCluster(&o, refuseEviction)
@@ -47,10 +47,9 @@ func (a *address) client(refuseEviction bool) *ownClient {
 // ownClient is the client that the opener made.
 type ownClient struct {
 	goredis.UniversalClient
-	nodes      *redisconn.Cluster // nil without a Cluster
-	closer     io.Closer
-	dialer     *dialer.Dialer
-	skipVerify bool
+	nodes  *redisconn.Cluster // nil without a Cluster
+	closer io.Closer
+	dialer *dialer.Dialer
 }
 
 func (c *ownClient) Close() error {

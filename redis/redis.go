@@ -149,7 +149,6 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	s := &store{
 		client: client, keyspace: keyspace, channels: keyspace.Internal() + "wake:",
 		replicas: replicas{o.Replicas, o.ReplicaTimeout}, owned: owned,
-		unsafe: redisconn.UnsafeSettings(o.AllowEviction, owned != nil && owned.skipVerify),
 	}
 	if owned == nil {
 		if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {

@@ -9,7 +9,6 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -32,7 +31,6 @@ type store struct {
 	pollOnly    bool                  // waiters get no notifications: raw keys, or the user may not publish
 	evicts      atomic.Pointer[error] // set if the last check found that the server may evict locks
 	contended   contentionCache
-	unsafe      []checkup.Finding // about the settings
 
 	askingSentinels atomic.Bool     // see replaceConnections
 	life            context.Context // ends with Close

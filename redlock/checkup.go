@@ -40,7 +40,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		})
 	}
 	running.Wait()
-	all := redisconn.UnsafeSettings(s.o.AllowEviction, s.skipVerify)
+	var all []checkup.Finding
 	if s.o.Quarantine == Off {
 		all = append(all, checkup.Finding{
 			Grave: true, What: "quarantine=off is set", Why: "a server that has lost its data votes at once, which allows a second holder",

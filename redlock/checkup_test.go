@@ -9,13 +9,13 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
-func TestCheckup_UnsafeURL_IsReported(t *testing.T) {
+func TestCheckup_QuarantineOff_IsReported(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 1, testserver.RedisOptions{})
-	for _, setting := range []string{"quarantine=off", "eviction=allow"} {
+	for setting, reported := range map[string]bool{"quarantine=off": true, "quarantine=on": false} {
 		all, err := openStore(t, urlOf(ss.addrs(), setting)).(checkup.Patient).Checkup(t.Context())
 		must(t, err)
-		if text := fmt.Sprint(all); !strings.Contains(text, setting+" is set") || strings.Count(text, " is set") != 1 {
+		if text := fmt.Sprint(all); strings.Contains(text, "quarantine=off is set") != reported {
 			t.Errorf("with %s: %s", setting, text)
 		}
 	}

@@ -28,7 +28,6 @@ type store struct {
 	taking   atomic.Int64 // requests for locks that are under way
 	readOnly bool         // a new connection writes no mark
 
-	skipVerify   bool          // the URL turns off the check of certificates
 	minorityWait time.Duration // how long a round waits for the rest once a majority has answered
 
 	life          context.Context

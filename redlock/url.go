@@ -71,6 +71,6 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, closeAll())
 	}
-	s.owned, s.skipVerify = closeAll, access.SkipsVerify()
+	s.owned = closeAll
 	return s, nil
 }

@@ -29,7 +29,7 @@ func TestDoctor(t *testing.T) {
 		}, []string{"is a replica"}},
 		"Redlock on one host": {func(t *testing.T) string {
 			return "redlock://" + redis(t).Addr() + "," + redis(t).Addr() + "?quarantine=off"
-		}, []string{"2 of 2 servers are on the host 127.0.0.1", "there are 2 servers"}},
+		}, []string{"2 of 2 servers are on the host 127.0.0.1", "there are 2 servers", "quarantine=off is set"}},
 		"Postgres": {func(t *testing.T) string {
 			return testserver.NeedPostgres(t, testserver.PostgresOptions{Settings: []string{"fsync=off", "max_connections=8", "superuser_reserved_connections=1", "synchronous_standby_names=gone", "statement_timeout=990"}}).URL()
 		}, []string{"fsync is off", "synchronous_standby_names", "statement_timeout is 990 ms"}},

@@ -73,23 +73,3 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 	}
 	return all, nil
 }
-
-// UnsafeSettings returns a finding for each of these settings of a Locker that is on.
-func UnsafeSettings(allowEviction, skipVerify bool) (all []checkup.Finding) {
-	if allowEviction {
-		all = append(all, checkup.Finding{
-			What: "eviction=allow is set", Why: "a server that evicts held locks is accepted, which allows a second holder",
-			Mend: "set maxmemory-policy noeviction on the servers, and remove eviction=allow from the URL",
-		})
-	}
-	if skipVerify {
-		all = append(all, checkup.Finding{
-			What: "skip_verify is set", Why: "any server at the address gets the password, and can grant locks that are held",
-			Mend: "replace skip_verify in the URL with ca=FILE",
-		})
-	}
-	return all
-}
-
-// SkipsVerify reports whether the URL turns off the check of certificates.
-func (a *Access) SkipsVerify() bool { return a.TLS != nil && a.TLS.InsecureSkipVerify }
