@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -88,12 +89,18 @@ func (c *connector) refreshLogin(ctx context.Context, stale string) error {
 	return c.logins.refresh(ctx, stale, func() (string, error) {
 		ctx, cancel := context.WithTimeout(c.life, loginTimeout)
 		defer cancel()
+		var asked sync.Map // a copy on the same connection would only double a busy server's work
 		return loginWithRetry(ctx, func() (string, error) {
-			s, err := c.pick(ctx, true)
-			if err != nil {
-				return "", err
+			for range c.routes {
+				s, err := c.pick(ctx, true)
+				if err != nil {
+					return "", err
+				}
+				if _, again := asked.LoadOrStore(s, nil); !again {
+					return c.logins.authenticate(ctx, s)
+				}
 			}
-			return c.logins.authenticate(ctx, s)
+			return "", context.DeadlineExceeded // counts only if the others have failed too
 		})
 	})
 }

@@ -80,7 +80,7 @@ func TestInspect_SlowLogin_NewConnectionsAddNone(t *testing.T) {
 	l, err := lock.Open(checkup.ReadOnly(t.Context()), "etcd://app:secret@"+listener.Addr().String())
 	must(t, err)
 	defer l.Close()
-	if _, err := lock.Inspect(expect.Context(t), l, "n"); !errors.Is(err, lock.ErrRefused) || member.logins.Load() > 3 {
-		t.Errorf("%v after %d logins, want ErrRefused after Open's, another and its copy", err, member.logins.Load())
+	if _, err := lock.Inspect(expect.Context(t), l, "n"); !errors.Is(err, lock.ErrRefused) || member.logins.Load() > 2 {
+		t.Errorf("%v after %d logins, want ErrRefused after Open's and one other", err, member.logins.Load())
 	}
 }
