@@ -14,29 +14,21 @@ import (
 const (
 	minHedgeDelay = 50 * time.Millisecond
 	maxHedgeDelay = 250 * time.Millisecond // on a fast network
-	maxCopies     = 3                      // in flight, for all writes of a Locker together
-	// slowPeriod is how long the server counts as slow after a write has succeeded before its copy.
-	slowPeriod = 30 * time.Second
+	maxCopies     = 3                      // of all unanswered writes of a Locker together
 )
 
 // hedging decides when a write gets a copy.
 type hedging struct {
 	writes rtt.Estimator
 	copies chan struct{} // a semaphore
-	slow   atomic.Pointer[slowWrite]
+	last   atomic.Int64  // the duration of the last successful write, which shows at once that the server is slow
 }
-
-// slowWrite is a write that was due for a copy, but did not need one.
-type slowWrite struct{ began, ended time.Time }
 
 func (h *hedging) delay() time.Duration {
 	mean, deviation := h.writes.Smoothed()
 	// An outage raises the mean for a long time, so the shortest recent write bounds the delay.
 	delay := min(max(minHedgeDelay, 2*mean+4*deviation), max(maxHedgeDelay, 8*h.writes.Min()))
-	if slow := h.slow.Load(); slow != nil && time.Since(slow.ended) < slowPeriod {
-		return max(delay, 2*slow.ended.Sub(slow.began))
-	}
-	return delay
+	return max(delay, 2*time.Duration(h.last.Load()))
 }
 
 // putHedged sends copies of a write that takes much longer than usual, as Amazon advises.
@@ -48,44 +40,51 @@ func (b *bucket) putHedged(ctx context.Context, c *lease.Change) (lease.Receipt,
 	type result struct {
 		lease.Receipt
 		err  error
+		took time.Duration
 		lost bool
 	}
-	results := make(chan result, 1+maxCopies)
-	write := func() (r result) {
-		r.Receipt, r.err = httpconn.Do(ctx, b.monitor, func(ctx context.Context) (lease.Receipt, error) { return b.putOnce(ctx, c) })
-		return r
-	}
-	began, delay := time.Now(), b.hedging.delay()
-	go func() {
-		r := write()
-		if r.Version != "" && ctx.Err() == nil && time.Since(began) > delay {
-			b.hedging.slow.Store(&slowWrite{began, time.Now()})
-		}
-		results <- r
-	}()
+	h, results := &b.hedging, make(chan result, 1+maxCopies)
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
+	var copies atomic.Int64
+	defer func() {
+		for range copies.Load() {
+			<-h.copies
+		}
+	}()
+	write := func() {
+		sent := time.Now()
+		receipt, err := httpconn.Do(ctx, b.monitor, func(ctx context.Context) (lease.Receipt, error) { return b.putOnce(ctx, c) })
+		inDoubt := err == nil && receipt.Version == "" && copies.Load() > 0 && waiting.Err() == nil
+		results <- result{receipt, err, time.Since(sent), inDoubt && b.hasLost(ctx, c)}
+	}
+	began, delay := time.Now(), h.delay()
+	go write()
 	due := time.After(delay)
 	var semaphore chan struct{} // nil unless a copy is due
-	for copies, pending := 0, 1; ; {
+	for pending := 1; ; {
 		select {
 		case <-due:
-			semaphore = b.hedging.copies
+			semaphore = h.copies
 		case semaphore <- struct{}{}:
-			copies, pending, semaphore = copies+1, pending+1, nil
-			if copies < maxCopies {
-				due = time.After(delay << (copies - 1))
+			semaphore = nil
+			if early := h.delay() - time.Since(began); early > 0 { // the server has turned out to be slow
+				<-h.copies
+				due = time.After(early)
+				continue
 			}
-			go func() {
-				defer func() { <-b.hedging.copies }()
-				r := write()
-				r.lost = r.err == nil && r.Version == "" && waiting.Err() == nil && b.hasLost(ctx, c)
-				results <- r
-			}()
+			pending++
+			if n := copies.Add(1); n < maxCopies {
+				due = time.After(delay << (n - 1))
+			}
+			go write()
 		case r := <-results:
 			pending, due, semaphore = pending-1, nil, nil
+			if r.Version != "" {
+				h.last.Store(int64(r.took))
+			}
 			if r.Version != "" || r.lost || pending == 0 {
-				r.InDoubt = copies > 0
+				r.InDoubt = copies.Load() > 0
 				return r.Receipt, r.err
 			}
 		case <-waiting.Done():

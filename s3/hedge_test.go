@@ -97,3 +97,36 @@ func TestRenew_DelayedAndOvertakenStartsOverAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// SeaweedFS lets each write sleep for a second that overlaps another, such as the copies of a slow one.
+func TestRenew_AfterOneSlowWrite_IsStillHedged(t *testing.T) {
+	inMemory(t, func(t *testing.T, m *memoryMock) {
+		h, err := m.mustOpen(t).Acquire(expect.Context(t), "name")
+		expect.OK(t, err)
+		renew := func(original, copies time.Duration) time.Duration {
+			time.Sleep(2 * time.Second) // so that there is something to write
+			var sent atomic.Bool
+			m.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+				switch {
+				case r.Method != http.MethodPut:
+				case sent.Swap(true):
+					time.Sleep(copies)
+				default:
+					time.Sleep(original)
+				}
+				return false
+			})
+			began := time.Now()
+			expect.OK(t, h.Confirm(expect.Context(t)))
+			if !sent.Load() {
+				t.Fatal("nothing was written")
+			}
+			return time.Since(began)
+		}
+		renew(600*time.Millisecond, time.Second)
+		renew(0, 0)
+		if took := renew(time.Second, 0); took > 300*time.Millisecond {
+			t.Errorf("a renewal took %v", took)
+		}
+	})
+}
