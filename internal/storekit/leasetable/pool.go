@@ -64,7 +64,7 @@ func newPool(source Source) *pool {
 		Connect: p.connectOwn,
 		Close:   func(m *member) { go p.release(m, true) },
 		Outdated: func(m *member) bool {
-			return time.Since(m.opened) > maxAge || m.isUnused() || dialer.Moved(m.Socket())
+			return time.Since(m.opened) > maxAge || m.isUnused() || m.hasMoved()
 		},
 		Size: p.Size, MaxIdle: p.Size, Patience: connectWait, Pause: connectPause,
 	})
@@ -73,6 +73,8 @@ func newPool(source Source) *pool {
 }
 
 func (m *member) isUnused() bool { return time.Since(m.used) > maxIdle }
+
+func (m *member) hasMoved() bool { return dialer.Moved(m.Socket()) }
 
 // shrink closes the unused connections, except for one.
 func (p *pool) shrink() {
@@ -182,6 +184,9 @@ func (p *pool) put(m *member) {
 	if p.borrower != nil {
 		p.borrower.put(m)
 		return
+	}
+	if !m.hasMoved() { // it may be from before the move was certain, and has then replaced none
+		p.own.CloseIdle(0, (*member).hasMoved)
 	}
 	p.own.Put(m)
 }
