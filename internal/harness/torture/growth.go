@@ -2,6 +2,7 @@ package torture
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -35,7 +36,9 @@ func (h *history) growth() (*Growth, []Violation) {
 	}
 	first, last := least(h.sizes[:third]), least(h.sizes[len(h.sizes)-third:])
 	g := &Growth{Goroutines: [2]int{first.goroutines, last.goroutines}, Bytes: [2]int{first.bytes, last.bytes}}
-	if last.goroutines <= first.goroutines*3/2+20 && last.bytes <= first.bytes*3/2+1<<20 {
+	// The least memory may be that of a moment without a connection, whose buffers take 3 MB on ZooKeeper.
+	median := slices.SortedFunc(slices.Values(h.sizes[:third]), func(a, b size) int { return a.bytes - b.bytes })[third/2]
+	if last.goroutines <= first.goroutines*3/2+20 && last.bytes <= median.bytes*3/2+1<<20 {
 		return g, nil
 	}
 	end := h.sizes[len(h.sizes)-1].at
