@@ -3,6 +3,7 @@
 package soak
 
 import (
+	"context"
 	"runtime"
 	"slices"
 	"strconv"
@@ -62,13 +63,15 @@ func openDistant(t *testing.T, setup catalog.Setup) (_ lock.Locker, setMode func
 
 func holdMany(t *testing.T, l lock.Locker, n int) []*lock.Handle {
 	const callers = 500
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
 	held := make([]*lock.Handle, n)
 	errs := make([]error, callers)
 	var wg sync.WaitGroup
 	for caller := range callers {
 		wg.Go(func() {
 			for i := caller; i < n && errs[caller] == nil; i += callers {
-				held[i], errs[caller] = l.Acquire(t.Context(), "order/"+strconv.Itoa(i), lock.MaxWait(time.Minute))
+				held[i], errs[caller] = l.Acquire(ctx, "order/"+strconv.Itoa(i))
 			}
 		})
 	}
