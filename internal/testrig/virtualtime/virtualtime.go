@@ -19,9 +19,14 @@ var (
 	processors int          // before the first of them
 )
 
-// The machine's boot clock goes on while virtual time stands still, so that a stall of the test
-// would look like a suspend.
+// start is the reading of the monotonic clock when a bubble begins. It lies just after a point of the
+// grids of renewals, which are then as late as they can be, and never tie with a test's own timers.
+const start = 100*365*24*time.Hour + 137*time.Microsecond
+
+// The monotonic clock would depend on when the process started. The machine's boot clock goes on
+// while virtual time stands still, so that a stall of the test would look like a suspend.
 func init() {
+	clock.Era += start - clock.At(time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC))
 	machine := clock.Boot
 	clock.Boot = func() time.Duration {
 		if bubbles.Load() > 0 && inBubble() {

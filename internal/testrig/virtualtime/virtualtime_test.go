@@ -21,3 +21,11 @@ func TestBootClock_FollowsVirtualTime(t *testing.T) {
 		t.Error("the bubble has outlasted its test")
 	}
 }
+
+func TestMonotonicClock_StartsAlikeInEveryProcess(t *testing.T) {
+	Test(t, func(t *testing.T) {
+		if got := clock.Mono(); got != start {
+			t.Errorf("got %v, want %v", got, start)
+		}
+	})
+}
