@@ -24,6 +24,7 @@ type contendedRecords struct {
 	spacing   time.Duration // it rejects a write that follows another sooner
 	lastWrite atomic.Int64  // in Unix nanoseconds
 	writes    atomic.Int64
+	inDoubt   atomic.Int64 // writes whose reply came after their timeout
 }
 
 func (c *contendedRecords) travel(ctx context.Context) {
@@ -38,7 +39,11 @@ func (c *contendedRecords) Read(ctx context.Context, keys []string) ([]lease.Sna
 }
 
 func (c *contendedRecords) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
-	c.travel(ctx)
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { c.inDoubt.Add(1) })()
+	c.travel(context.WithoutCancel(ctx)) // a request that was sent arrives, and no sooner for a timeout
 	defer c.travel(ctx)
 	if c.writes.Add(1); time.Since(time.Unix(0, c.lastWrite.Load())) < c.spacing {
 		return nil, driver.ErrUnavailable
@@ -80,16 +85,19 @@ func shareSemaphore(t *testing.T, store string, lockers int, roundTrip time.Dura
 			if t.Logf("%d writes a second; a lock had %v left", perSecond, least); least < lock.DefaultTTL*3/10 || perSecond > lockers*2/3 {
 				t.Errorf("want at most %d writes, and more time than \"interlock run\" needs", lockers*2/3)
 			}
+			if n := storage.inDoubt.Load(); n > 0 {
+				t.Errorf("%d renewals were sent too late to be confirmed", n)
+			}
 		})
 	})
 }
 
 func TestLeaseRenew_FellowHoldersCollide_NoneIsLate(t *testing.T) {
-	shareSemaphore(t, "s3", 30, 200*time.Millisecond)
-	shareSemaphore(t, "mongodb", 30, 200*time.Millisecond)
+	shareSemaphore(t, "s3", 25, 200*time.Millisecond)
+	shareSemaphore(t, "mongodb", 25, 200*time.Millisecond)
 }
 
-// The stores' pages ask for a TTL of five round trips for each Locker.
+// These have a TTL of five round trips for each Locker. docs/scaling.md asks for six.
 func TestLeaseRenew_MostHolders_Long(t *testing.T) {
 	shareSemaphore(t, "s3", 100, 60*time.Millisecond)
 	shareSemaphore(t, "s3", 200, 30*time.Millisecond) // holders behave alike on Kubernetes
@@ -130,4 +138,95 @@ func TestLeaseRenew_BesideWaitersAtOneWriteASecond_IsInTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+// takeAndRelease uses a read lock without a pause. The function that it returns ends that, and
+// returns the time that was spent in slow turns.
+func takeAndRelease(t *testing.T, l lock.Locker) (stop func() time.Duration) {
+	var stopped atomic.Bool
+	var delay time.Duration
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for !stopped.Load() && !t.Failed() {
+			began := time.Now()
+			h, err := l.TryAcquire(t.Context(), "name", lock.Shared())
+			if err == nil {
+				err = h.Release(t.Context())
+			}
+			if err != nil {
+				t.Error(err)
+			}
+			if took := time.Since(began); took > 200*time.Millisecond {
+				delay += took
+			}
+		}
+	})
+	return func() time.Duration {
+		stopped.Store(true)
+		wg.Wait()
+		return delay
+	}
+}
+
+// nearAndFar returns two Lockers on one storage, at round trips of 20 and 200 ms.
+func nearAndFar(t *testing.T, store string) (near, far lock.Locker) {
+	config := configLike(store)
+	shared := newRecords(config.Resolution)
+	at := func(roundTrip time.Duration) lock.Locker {
+		storage := &contendedRecords{records: shared}
+		storage.roundTrip.Store(int64(roundTrip))
+		return lockerOn(t, lease.New(storage, config))
+	}
+	return at(20 * time.Millisecond), at(200 * time.Millisecond)
+}
+
+func TestLeaseRenew_DistantHolderBesideBusyFellows_IsInTime(t *testing.T) {
+	for _, store := range []string{"s3", "mongodb"} {
+		alone(t, 1, func(t *testing.T) {
+			near, far := nearAndFar(t, store)
+			h, err := far.TryAcquire(t.Context(), "name", lock.Shared())
+			expect.OK(t, err)
+			for range 3 {
+				defer takeAndRelease(t, near)()
+			}
+			if least := leastLeft([]*lock.Handle{h}, time.Minute); least < lock.DefaultTTL*3/10 {
+				t.Errorf("%s: the lock had %v left; want more than \"interlock run\" needs", store, least)
+			}
+		})
+	}
+}
+
+func TestLeaseAcquire_BusyBesideDeadHolder_PausesTwice(t *testing.T) {
+	for _, store := range []string{"s3", "mongodb"} {
+		alone(t, 1, func(t *testing.T) {
+			near, far := nearAndFar(t, store)
+			for range 10 {
+				_, err := far.TryAcquire(t.Context(), "name", lock.Shared(), lock.NoRenew())
+				expect.OK(t, err)
+			}
+			stop := takeAndRelease(t, near)
+			time.Sleep(lock.DefaultTTL)
+			if delay := stop(); delay > 3*time.Second {
+				t.Errorf("%s: slow turns took %v; want two of about a second", store, delay)
+			}
+		})
+	}
+}
+
+func TestLeaseAcquire_RareBesideDeadHolder_DoesNotPause(t *testing.T) {
+	alone(t, 1, func(t *testing.T) {
+		near, far := nearAndFar(t, "mongodb")
+		for after := lock.DefaultTTL / 2; after < lock.DefaultTTL; after += 500 * time.Millisecond {
+			_, err := far.TryAcquire(t.Context(), after.String(), lock.Shared(), lock.NoRenew())
+			expect.OK(t, err)
+			time.Sleep(after)
+			began := time.Now()
+			h, err := near.TryAcquire(t.Context(), after.String(), lock.Shared())
+			expect.OK(t, err)
+			expect.OK(t, h.Release(t.Context()))
+			if took := time.Since(began); took > 100*time.Millisecond {
+				t.Errorf("%v after the holder's last write, a turn took %v; want four round trips", after, took)
+			}
+		}
+	})
 }

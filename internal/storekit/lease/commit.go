@@ -24,6 +24,7 @@ type update struct {
 	hasUserContext bool // see caller.go
 
 	conflicted   *view           // the base of the last write
+	yieldsUntil  driver.Instant  // the latest end of its pause: see yieldsToFellow
 	edit         *edit           // nil if the record must be read
 	patch        *Patch          // the edit, if it is written as one
 	holdsPatches bool            // patch is not the edit, but makes way for it
@@ -45,6 +46,11 @@ func (s *Store) commit(ctx context.Context, updates []*update) {
 			s.read(ctx, filter(updates, func(u *update) bool { return len(u.claims) > 0 }), attempt, true)
 		}
 		s.read(ctx, updates, attempt, false)
+		for _, u := range updates {
+			if s.yieldsToFellow(u) {
+				u.edit = nil
+			}
+		}
 		s.write(ctx, updates, attempt)
 		if updates = filter(updates, func(u *update) bool { return !u.done }); len(updates) == 0 {
 			return
@@ -52,8 +58,12 @@ func (s *Store) commit(ctx context.Context, updates []*update) {
 		if tick := s.tickPause(updates); tick > 0 {
 			backoff.Sleep(ctx, tick)
 		} else if attempt > 0 { // the first usually ends with a create, or an outdated cached view
+			took := time.Since(began)
 			pause.Min, pause.Max = s.retryPauses(ctx, updates)
-			backoff.Sleep(ctx, max(pause.Next(), renewalPause(updates, time.Since(began))))
+			backoff.Sleep(ctx, max(pause.Next(), renewalPause(updates, took)))
+			if isTooLateToRenew(ctx, updates, took) {
+				<-ctx.Done()
+			}
 		}
 		if ctx.Err() != nil {
 			failAll(updates, fmt.Errorf("%w: %w until the timeout", driver.ErrUnavailable, ErrConflict))

@@ -22,6 +22,14 @@ func groupDelay(ctx context.Context) time.Duration {
 type groups struct {
 	mu    sync.Mutex
 	byKey map[string]*group // the latest of each busy record
+	ended time.Time         // when the last commit did
+}
+
+// isBusy reports whether the Store has just used a lock with many holders.
+func (g *groups) isBusy() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return time.Since(g.ended) < maxFellowPause
 }
 
 // group is the claims of one commit.
@@ -82,5 +90,6 @@ func (s *Store) leave(u *update) {
 	if s.groups.byKey[u.key] == u.group {
 		delete(s.groups.byKey, u.key)
 	}
+	s.groups.ended = time.Now()
 	close(u.group.done)
 }
