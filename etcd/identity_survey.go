@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -128,14 +127,14 @@ func (c *connector) survey(ctx context.Context, opening bool) []vote {
 
 // inUsedFamilies leaves out IPv4 or IPv6 if only the other reaches a server, as with localhost.
 func inUsedFamilies(ips []string, votes []vote) (kept []vote) {
-	used := make(map[bool]bool)
+	var reached []string
 	for i, v := range votes {
 		if v.reached {
-			used[strings.Contains(ips[i], ":")] = true
+			reached = append(reached, ips[i])
 		}
 	}
 	for i, v := range votes {
-		if len(used) == 0 || used[strings.Contains(ips[i], ":")] {
+		if !errclass.IsUnusedIPVersion(ips[i], reached) {
 			kept = append(kept, v)
 		}
 	}

@@ -16,16 +16,14 @@ type attempt struct {
 	err    error
 }
 
-// isUnusedFamily reports whether a found nobody at an address whose name has a server in the other
-// IP family, as with the IPv6 address of a server without IPv6.
-func (a attempt) isUnusedFamily(all []attempt) bool {
-	return isUnreachable(a.err) && slices.ContainsFunc(all, func(b attempt) bool {
-		return b.server.isDualStackOf(a.server) && !isUnreachable(b.err)
-	})
-}
-
 // identities returns what each listed server has shown in attempts, or "".
 func (st *store) identities(attempts []attempt) (ids []string) {
+	reached := make(map[string][]string) // addresses by name
+	for _, a := range attempts {
+		if !isUnreachable(a.err) {
+			reached[a.server.name] = append(reached[a.server.name], a.server.addr)
+		}
+	}
 	for _, name := range st.servers {
 		if st.isUnresolved(name) {
 			ids = append(ids, "")
@@ -34,7 +32,7 @@ func (st *store) identities(attempts []attempt) (ids []string) {
 	for _, e := range st.endpoints() {
 		if i := slices.IndexFunc(attempts, func(a attempt) bool { return a.server == e }); i < 0 {
 			ids = append(ids, "")
-		} else if !attempts[i].isUnusedFamily(attempts) {
+		} else if !errclass.IsUnusedIPVersion(e.addr, reached[e.name]) {
 			ids = append(ids, attempts[i].identity)
 		}
 	}

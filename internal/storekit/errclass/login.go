@@ -19,10 +19,14 @@ type Attempt struct {
 // Login returns the error of a login whose attempts have all failed, or nil without any. It is a
 // refusal only if no attempt failed for a temporary reason, since that attempt may be the one that
 // usually works. Two failures are normal in a healthy set-up, and so do not count: another server
-// is a standby, or the refusing host does not listen on its other IP version.
+// is a standby, or a host listens on only one IP version.
 func Login(attempts ...Attempt) error {
 	var refused, temporary []Attempt
+	reached := make(map[string][]string) // addresses by host
 	for _, a := range attempts {
+		if op, ok := errors.AsType[*net.OpError](a.Err); a.Host != "" && (!ok || op.Op != "dial") {
+			reached[a.Host] = append(reached[a.Host], a.Addr)
+		}
 		if isRefusal(a.Err) && !a.Standby {
 			refused = append(refused, a)
 		} else {
@@ -32,7 +36,7 @@ func Login(attempts ...Attempt) error {
 	refused = slices.DeleteFunc(refused, func(r Attempt) bool { // the same server accepted another attempt
 		return slices.ContainsFunc(temporary, func(a Attempt) bool { return a.Standby && a.Addr != "" && a.Addr == r.Addr })
 	})
-	i := slices.IndexFunc(temporary, func(a Attempt) bool { return !a.Standby && !slices.ContainsFunc(refused, a.isUnusedIPVersion) })
+	i := slices.IndexFunc(temporary, func(a Attempt) bool { return !a.Standby && !IsUnusedIPVersion(a.Addr, reached[a.Host]) })
 	switch {
 	case len(attempts) == 0:
 		return nil
@@ -44,9 +48,9 @@ func Login(attempts ...Attempt) error {
 	return fmt.Errorf("%w; another attempt: %v", temporary[i].Err, classlessError{refused[0].Err})
 }
 
-// isUnusedIPVersion reports whether a did not reach the host that answered over the other IP version.
-func (a Attempt) isUnusedIPVersion(answered Attempt) bool {
-	op, ok := errors.AsType[*net.OpError](a.Err)
-	return ok && op.Op == "dial" && a.Host != "" && a.Host == answered.Host &&
-		strings.HasPrefix(a.Addr, "[") != strings.HasPrefix(answered.Addr, "[")
+// IsUnusedIPVersion reports whether there are reached addresses, and none has the IP version of addr.
+// All belong to one host name, and may have a port.
+func IsUnusedIPVersion(addr string, reached []string) bool {
+	isIPv6 := func(addr string) bool { return strings.Count(addr, ":") > 1 }
+	return len(reached) > 0 && !slices.ContainsFunc(reached, func(r string) bool { return isIPv6(r) == isIPv6(addr) })
 }

@@ -20,16 +20,17 @@ func TestPostgresLogin_RefusedOnlyWithoutATemporaryFailure(t *testing.T) {
 	down, standby, noTLS := &net.OpError{Op: "dial", Err: io.EOF}, errors.New("read only connection"), errors.New("server refused TLS connection")
 	for want, cases := range map[error]map[string][]error{
 		lock.ErrUnavailable: {
-			"starting":                {a(pgError{"57P03", "starting up"}), a(hba)},
-			"full, plain text first":  {a(hba), a(pgError{"53300", "too many clients"})},
-			"reset":                   {a(io.EOF), a(hba)},
-			"primary down":            {a(down), a(down), b(standby), b(hba)},
-			"two standbys":            {a(standby), a(hba), b(standby), b(hba)},
-			"another host is down":    {a6(down), b(password)},
-			"another address is down": {a2(down), a(hba)},
-			"a name does not resolve": {&net.DNSError{}, b(hba)},
-			"a bad certificate":       {a(down), b(&tls.CertificateVerificationError{Err: io.EOF})},
-			"lib/pq":                  {at("connecting to a:1")(hba), at("connecting to b:1")(down)},
+			"starting":                 {a(pgError{"57P03", "starting up"}), a(hba)},
+			"full, plain text first":   {a(hba), a(pgError{"53300", "too many clients"})},
+			"reset":                    {a(io.EOF), a(hba)},
+			"primary down":             {a(down), a(down), b(standby), b(hba)},
+			"two standbys":             {a(standby), a(hba), b(standby), b(hba)},
+			"another host is down":     {a6(down), b(password)},
+			"another address is down":  {a2(down), a(hba)},
+			"a dual-stack one is down": {a(hba), a6(hba), a2(down), at("[::3]:1 (a)")(down)},
+			"a name does not resolve":  {&net.DNSError{}, b(hba)},
+			"a bad certificate":        {a(down), b(&tls.CertificateVerificationError{Err: io.EOF})},
+			"lib/pq":                   {at("connecting to a:1")(hba), at("connecting to b:1")(down)},
 		},
 		lock.ErrRefused: {
 			"wrong password":      {a(hba), a(password)},
