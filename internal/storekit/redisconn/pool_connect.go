@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -70,7 +69,7 @@ func (p *Pool) connectTo(ctx context.Context, server string, replaces bool) (*co
 		// One more than there are addresses, since a user's dial function chooses the first by itself.
 		exhausted := len(attempts) > len(addrs)
 		untried := slices.DeleteFunc(addrs, func(addr string) bool {
-			otherIPVersion := strings.HasPrefix(addr, "[") != strings.HasPrefix(reached, "[") // few servers listen on both
+			otherIPVersion := errclass.IsUnusedIPVersion(addr, []string{reached})
 			return exhausted && otherIPVersion || slices.ContainsFunc(attempts, func(a errclass.Attempt) bool { return a.Addr == addr })
 		})
 		switch {
