@@ -143,7 +143,7 @@ func TestLeaseRenew_ServerIsTooSlow_FewAreLost(t *testing.T) {
 	}{
 		"100 writes a second, short TTL": {"s3", 200, 0, ms, 20 * ms},
 		"100 writes a second":            {"s3", 2000, 0, ms, 20 * ms},
-		"60 writes a second":             {"s3", 2000, 750, ms, 32 * ms},
+		"60 writes a second":             {"s3", 2000, 550, ms, 32 * ms},
 		"16 batches a second, short TTL": {"mongodb", 200, 10, 125 * ms, 0},
 		"100 writes a second in batches": {"mongodb", 2000, 0, ms, 20 * ms},
 	} {

@@ -29,3 +29,18 @@ func (e *edit) release(c *driver.Claim) driver.Answer {
 	e.changed = e.changed || indexOf(e.expired, c.ID) >= 0 || stateOf(c).confirmed.Load() > e.earliest
 	return driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 }
+
+// expiringReleases counts the releases of entries that have ended by themselves, or soon will.
+func expiringReleases(claims []*driver.Claim) (n int) {
+	for _, c := range claims {
+		if c.Op != driver.Free || c.Keep > 0 {
+			continue
+		}
+		if v := stateOf(c).last.Load(); v != nil {
+			if i := indexOf(v.Holders, c.ID); i >= 0 && c.Sent.Sub(v.sent) > v.Holders[i].left(v.now.UnixMilli())*9/10 {
+				n++
+			}
+		}
+	}
+	return n
+}

@@ -77,6 +77,8 @@ func (s *Store) Do(ctx context.Context, claims []*driver.Claim) {
 	} else if s.config.ClockFloor {
 		parallel = len(claims) // so that new names wait for the same tick
 	}
+	// The clean-up of lost locks must not take the writes that an overloaded server has for the others.
+	parallel = min(parallel, max(len(claims)-expiringReleases(claims), 1))
 	var wg sync.WaitGroup
 	updates := slices.DeleteFunc(s.updatesFor(claims), func(u *update) bool {
 		if !u.hasManyHolders() {
