@@ -104,7 +104,8 @@ func nothingLeaks(ctx context.Context, t *T) error {
 	if err := cycle(t.count(400, 20000)); err != nil {
 		return err
 	}
-	t.settles("goroutines after many cycles", steady+10)
+	// An idle HTTP connection has two goroutines. The next check bounds the connections.
+	t.settles("goroutines after many cycles", steady+10+2*min(max(openFiles()-filesSteady, 0), 30))
 	// A connection pool may grow to its limit. A leak would exceed that, since there were
 	// more than ten times as many cycles.
 	t.filesSettle("after many cycles", filesSteady+30)
