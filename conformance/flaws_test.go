@@ -278,7 +278,7 @@ func (s *flawedStore) knows(c *driver.Claim) bool {
 func (s *flawedStore) free(ctx context.Context, c *driver.Claim) {
 	switch s.flaw {
 	case "never expires, and releases slowly":
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond) // so that a kill finds the lock held, also on a busy machine
 	case "cleans up for a TTL only":
 		if !s.knows(c) {
 			if c.Err = driver.ErrUnavailable; time.Since(ulid.Time(c.ID)) > c.TTL {
