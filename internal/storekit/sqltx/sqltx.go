@@ -1,0 +1,65 @@
+// Package sqltx evens out how SQL libraries treat our statements in a user's transaction.
+//
+// Some drivers, such as bun's pgdriver, write the arguments into a statement's text. So:
+//   - Cast a number that may be negative as ($1)::bigint, because a cast binds tighter than a sign.
+//   - Pass a name as bytes. A string may lose its NULs and its invalid UTF-8.
+//   - Read an error's code with errclass.SQLState.
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"time"
+
+	"github.com/interlock-go/lock"
+)
+
+// Tx is fence.Tx and postgres.SQLTx.
+type Tx interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	Commit() error
+	Rollback() error
+}
+
+// Unwrap returns the transaction on which to run statements, or nil if tx is any kind of nil.
+// That is tx itself, except for a bun.Tx, which drops the arguments of a statement with $1.
+func Unwrap(tx Tx) Tx {
+	v := reflect.Indirect(reflect.ValueOf(tx))
+	if !v.IsValid() {
+		return nil
+	}
+	if v.Kind() == reflect.Struct && v.Type().PkgPath() == "github.com/uptrace/bun" {
+		if field := v.FieldByName("Tx"); field.IsValid() {
+			if inner, ok := reflect.TypeAssert[*sql.Tx](field); ok {
+				return Unwrap(inner)
+			}
+		}
+	}
+	return tx
+}
+
+// noArguments matches what Postgres and pgx say about a statement that has lost its arguments.
+var noArguments = regexp.MustCompile(`42P02|there is no parameter \$|expected \d+ arguments, got 0|insufficient arguments`)
+
+// Explain adds the cause to the error of one of our statements, where the driver does not name it.
+func Explain(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if noArguments.MatchString(err.Error()) {
+		return fmt.Errorf("%w: the transaction's wrapper drops arguments, so pass the *sql.Tx inside it: %w", lock.ErrInvalid, err)
+	}
+	ended := ctx.Err()
+	if deadline, ok := ctx.Deadline(); ended == nil && ok && !time.Now().Before(deadline) {
+		ended = context.DeadlineExceeded // a socket with the same deadline can time out first
+	}
+	if ended != nil && !errors.Is(err, ended) {
+		return fmt.Errorf("%w: %w", ended, err)
+	}
+	return err
+}
