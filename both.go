@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -16,6 +17,14 @@ import (
 //
 // Deprecated: Use migrate.Both, which is the same function and documents it.
 func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
+	b, err := newBoth(tokens, other)
+	if err != nil {
+		return nil, err
+	}
+	return New(b, opts...)
+}
+
+func newBoth(tokens, other Locker) (*both, error) {
 	b := &both{}
 	for i, l := range [...]Locker{tokens, other} {
 		if unwrap(l) == nil {
@@ -52,7 +61,7 @@ func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
 	if first.Backend > second.Backend {
 		b.start = 1
 	}
-	return New(b, opts...)
+	return b, nil
 }
 
 // both is a store that takes each lock from two Lockers.
@@ -62,6 +71,9 @@ type both struct {
 	ttlStep time.Duration
 	start   int  // the side whose lock is taken first
 	tie     bool // the stores are of the same kind, so other instances may use the other order
+
+	owned    []*locker   // the sides, if the pair opened them; else nil
+	distinct atomic.Bool // isOneStore has found two stores
 }
 
 type side struct {
@@ -79,25 +91,12 @@ func (b *both) Traits() driver.Traits {
 	return driver.Traits{Guarantees: b.promise, TTLStep: b.ttlStep, Tied: true} // the Close of either Locker frees its lock
 }
 
-// Close does nothing: the Lockers belong to the caller.
-func (b *both) Close() error { return nil }
-
 // Do takes both locks one after the other, confirms both, or frees both.
 func (b *both) Do(ctx context.Context, claims []*driver.Claim) {
 	c := claims[0]
 	switch c.Op {
 	case driver.Take:
-		began := time.Now()
-		for tries := 1; b.hold(ctx, c, b.take) && b.tie && !c.Queue && tries < 10; tries++ {
-			// Somebody who takes them in the other order may have found the same, and given way
-			// too. Without another attempt nobody would have the lock.
-			pause := time.NewTimer(backoff.Jitter(time.Since(began) + time.Millisecond))
-			select {
-			case <-pause.C:
-			case <-ctx.Done():
-				pause.Stop()
-			}
-		}
+		b.try(ctx, c)
 	case driver.Renew:
 		p := c.Data.(*pair)
 		b.each(p, c, func(i int, h *Handle) error { return b.sides[i].confirm(ctx, h, c.TTL) })
@@ -106,6 +105,22 @@ func (b *both) Do(ctx context.Context, claims []*driver.Claim) {
 		}
 	case driver.Free:
 		b.free(ctx, c)
+	}
+}
+
+// try takes both locks if they are free.
+func (b *both) try(ctx context.Context, c *driver.Claim) {
+	began := time.Now()
+	for tries := 1; b.hold(ctx, c, b.take) && b.tie; tries++ {
+		if b.isOneStore(ctx) {
+			c.Answer = driver.Answer{State: driver.Gone, Err: errSameStore}
+			return
+		}
+		// Somebody who takes them in the other order may have found the same, and given way
+		// too. Without another attempt nobody would have the lock.
+		if c.Queue || tries == 10 || !backoff.Sleep(ctx, backoff.Jitter(time.Since(began)+time.Millisecond)) {
+			return
+		}
 	}
 }
 
@@ -212,7 +227,15 @@ func (b *both) named(i int, err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		err = inner
 	}
-	return fmt.Errorf("%s: %w", b.sides[i].promise.Backend, err)
+	return fmt.Errorf("%s: %w", b.sideName(i), err)
+}
+
+// sideName tells the two stores apart in errors and logs.
+func (b *both) sideName(i int) string {
+	if b.tie && b.owned != nil {
+		return urlNames[i]
+	}
+	return b.sides[i].promise.Backend
 }
 
 // confirm asks the side's store whether h is still held.
@@ -252,6 +275,12 @@ func (p *pair) watch(b *both, lost func(error)) {
 	}
 }
 
+func (p *pair) unwatch() {
+	for _, stop := range p.watches {
+		stop()
+	}
+}
+
 // each calls do for both locks at once. On success the answer is Gone without an error.
 func (b *both) each(p *pair, c *driver.Claim, do func(i int, h *Handle) error) {
 	var errs [2]error
@@ -281,6 +310,10 @@ func (b *both) free(ctx context.Context, c *driver.Claim) {
 		c.Answer = driver.Answer{State: driver.Gone}
 		return
 	}
+	if c.Keep > 0 && b.owned != nil {
+		b.releaseWithMinHold(ctx, p, c)
+		return
+	}
 	if c.Keep > 0 { // the locks are not freed, and last for their TTL
 		b.each(p, c, func(i int, h *Handle) error { return b.sides[i].confirm(ctx, h, h.TTL()) })
 		if c.State == driver.Gone && c.Err == nil {
@@ -290,9 +323,7 @@ func (b *both) free(ctx context.Context, c *driver.Claim) {
 			return
 		}
 	}
-	for _, stop := range p.watches {
-		stop()
-	}
+	p.unwatch()
 	b.each(p, c, func(_ int, h *Handle) error { return h.Release(ctx) })
 }
 

@@ -8,15 +8,22 @@ import (
 
 // ReadRecord returns the greater record of the two stores: some instances may use only one.
 func (b *both) ReadRecord(ctx context.Context, name string) (int64, error) {
+	latest, _, err := b.CompareRecords(ctx, name)
+	return latest, err
+}
+
+// CompareRecords is ReadRecord, and also reports whether a store that keeps records has a lower one.
+func (b *both) CompareRecords(ctx context.Context, name string) (latest int64, unequal bool, err error) {
 	var records [2]int64
-	err := b.eachRecorder(ctx, name, func(ctx context.Context, i int, r driver.Recorder) (err error) {
+	err = b.eachRecorder(ctx, name, func(ctx context.Context, i int, r driver.Recorder) (err error) {
 		records[i], err = r.ReadRecord(ctx, name)
 		return err
 	})
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
-	return max(records[0], records[1]), nil
+	unequal = records[0] != records[1] && b.sides[0].promise.Records && b.sides[1].promise.Records
+	return max(records[0], records[1]), unequal, nil
 }
 
 // RaiseRecord raises the record on both stores.
@@ -29,9 +36,9 @@ func (b *both) RemoveRecord(ctx context.Context, name string) error {
 	return b.eachRecorder(ctx, name, func(ctx context.Context, _ int, r driver.Recorder) error { return r.RemoveRecord(ctx, name) })
 }
 
-// eachRecorder calls use for each side that keeps records, also after one has failed, and
-// returns the first error.
-func (b *both) eachRecorder(ctx context.Context, name string, use func(context.Context, int, driver.Recorder) error) (first error) {
+// eachRecorder calls use for each side that keeps records, also after one has failed.
+func (b *both) eachRecorder(ctx context.Context, name string, use func(context.Context, int, driver.Recorder) error) error {
+	var errs [2]error
 	for i, s := range b.sides {
 		if !s.promise.Records {
 			continue
@@ -40,9 +47,7 @@ func (b *both) eachRecorder(ctx context.Context, name string, use func(context.C
 		if err == nil {
 			err = b.named(i, l.UseRecord(ctx, "record", name, func(ctx context.Context, r driver.Recorder) error { return use(ctx, i, r) }))
 		}
-		if first == nil {
-			first = err
-		}
+		errs[i] = err
 	}
-	return first
+	return permanentFirst(errs)
 }
