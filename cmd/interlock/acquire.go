@@ -19,14 +19,15 @@ import (
 
 // lockOptions are the flags of all commands that hold a lock.
 type lockOptions struct {
-	url          string
+	stores
+
 	wait         waitFlag
 	owner        string
 	json         bool
 	quiet        bool
 	conflictCode int
 
-	ignoreMinHold bool      // of the URL
+	ignoreMinHold bool      // of the URLs
 	deadline      time.Time // of --wait
 }
 
@@ -127,9 +128,9 @@ func lockReason(r *reporter, l lock.Locker, name string) reasonFunc {
 
 // open opens the store. With --wait it keeps trying while the store is down.
 func (o *lockOptions) open(ctx context.Context, r *reporter, opts ...lock.SetupOption) (l lock.Locker, err error) {
-	url := o.url
+	s := o.stores
 	if o.ignoreMinHold {
-		if url, err = withoutParams(url, "min_hold"); err != nil {
+		if s, err = s.without("min_hold"); err != nil {
 			return nil, err
 		}
 	}
@@ -138,7 +139,7 @@ func (o *lockOptions) open(ctx context.Context, r *reporter, opts ...lock.SetupO
 		opts = append(opts, lock.Owner(o.owner))
 	}
 	err = o.retry(ctx, r, "the store", func() (err error) {
-		l, err = dialStore(ctx, url, opts...)
+		l, err = s.dial(ctx, opts...)
 		return err
 	})
 	return l, err

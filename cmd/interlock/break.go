@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -63,7 +62,7 @@ func newBreak(code *int) *cobra.Command {
 					fmt.Fprintf(cmd.ErrOrStderr(), "%s is not held\n", plainText(args[0]))
 					return exitFree, nil
 				}
-				if l, err = openStore(ctx, o.url, lock.Logger(slog.New(slog.DiscardHandler))); err != nil {
+				if l, err = o.connect(ctx, noWarnings); err != nil {
 					return 0, err
 				}
 				defer l.Close()

@@ -29,6 +29,11 @@ Problems marked "!" can break mutual exclusion or make locks unavailable. Lines 
 "?" are checks prevented by a missing permission or a server setting; they do not affect
 the exit code.
 
+With --second-url or LOCK_SECOND_URL, doctor checks a move: each store, whether they work
+together, what each lacks compared with the other, and the token base. To see the tokens,
+it briefly takes the lock "interlock-doctor" on each store. Arguments are then the names
+of jobs, whose records must be on both stores. Doctor never copies them.
+
 Exit codes:
 
       0  no problems found
@@ -39,23 +44,24 @@ Exit codes:
 func newDoctor(code *int) *cobra.Command {
 	var asJSON bool
 	var flagURLs []string
+	var s stores
 	cmd := &cobra.Command{
-		Use:     "doctor [flags] [URL...]",
-		Short:   "Check a store's configuration",
-		Long:    doctorLong,
-		Example: "  interlock doctor\n  interlock doctor redis://10.0.0.5:6379 postgres://db/app",
+		Use:   "doctor [flags] [URL... | JOB...]",
+		Short: "Check a store's configuration, or a move to another store",
+		Long:  doctorLong,
+		Example: "  interlock doctor\n  interlock doctor redis://10.0.0.5:6379 postgres://db/app\n" +
+			"  interlock doctor --url redis://10.0.0.5:6379 --second-url etcd://10.0.0.6:2379 nightly-report",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			urls := slices.Concat(flagURLs, args)
-			if len(urls) == 0 {
-				url, err := storeURL(cmd, "")
-				if err != nil {
-					return err
-				}
-				urls = []string{url}
+			urls, jobs, err := doctorArgs(cmd, &s, flagURLs, args)
+			if err != nil {
+				return err
 			}
 			ctx, interrupted := interruptible()
 			for _, url := range urls {
-				*code = max(*code, examine(ctx, cmd, url, asJSON))
+				*code = max(*code, examine(ctx, cmd, &examined{url: url}, asJSON))
+			}
+			if len(urls) == 0 {
+				*code = examineMove(ctx, cmd, s, jobs, asJSON)
 			}
 			if s := interrupted(); s != nil {
 				*code = exitSignal + signalNumber(s)
@@ -64,24 +70,76 @@ func newDoctor(code *int) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringArrayVar(&flagURLs, "url", nil, "store URL, like an argument; may be repeated (default $LOCK_URL)")
+	s.secondFlag(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON object per finding")
 	return cmd
 }
 
+// doctorArgs returns the stores to check one by one. If there are none, s is a move to check.
+func doctorArgs(cmd *cobra.Command, s *stores, flagURLs, args []string) (urls, jobs []string, err error) {
+	urls = flagURLs
+	moving := givenSecond(s.second) != ""
+	for _, arg := range args {
+		if !moving || strings.Contains(arg, "://") || len(passwordsIn(arg)) > 0 {
+			urls = append(urls, arg)
+		} else {
+			jobs = append(jobs, arg)
+		}
+	}
+	asksForMove := driver.TrimURL(s.second) != "" || len(jobs) > 0
+	switch {
+	case len(urls) == 0:
+	case !moving:
+		return urls, nil, nil
+	case len(urls) == 1 && (asksForMove || len(flagURLs) == 1):
+		s.url = urls[0]
+	case asksForMove:
+		return nil, nil, misuse{cmd, errors.New("a move has one URL beside the second")}
+	default:
+		newReporter(false, false).warn("second-url", "checking only the stores that are listed; to check the move to LOCK_SECOND_URL, list none")
+		return urls, nil, nil
+	}
+	if err := s.resolve(cmd); err != nil || moving {
+		return nil, jobs, err
+	}
+	return []string{s.url}, nil, nil
+}
+
+// examined is a store that doctor checks.
+type examined struct {
+	url  string
+	role string // in a move: "first" or "second"
+
+	// checkUp sets these.
+	scheme string
+	traits driver.Traits // zero if the store did not open
+}
+
+// label names the store in messages.
+func (e *examined) label() string {
+	if e.role == "" {
+		return e.scheme
+	}
+	return e.scheme + " (" + e.role + " URL)"
+}
+
 // examine checks one store, prints its findings, and returns the exit code.
-func examine(ctx context.Context, cmd *cobra.Command, url string, asJSON bool) int {
+func examine(ctx context.Context, cmd *cobra.Command, e *examined, asJSON bool) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*attemptTimeout)
 	defer cancel()
-	backend, all, err := checkUp(ctx, url)
+	all, err := e.checkUp(ctx)
 	if errors.Is(err, lock.ErrInvalid) {
+		if e.role != "" {
+			err = fmt.Errorf("%s URL: %w", e.role, err)
+		}
 		return newReporter(false, false).misuse(cmd, err)
 	}
-	if perr := printFindings(cmd.OutOrStdout(), backend, all, err == nil, asJSON); perr != nil {
+	if perr := printFindings(cmd.OutOrStdout(), e, all, err == nil, asJSON); perr != nil {
 		newReporter(false, false).fail("output", perr.Error())
 		return exitOS
 	}
 	if err != nil {
-		newReporter(false, false).fail("unavailable", backend+": "+err.Error())
+		newReporter(false, false).fail("unavailable", e.label()+": "+err.Error())
 		return exitUnavailable
 	}
 	if hasProblem(all) {
@@ -94,13 +152,14 @@ func hasProblem(all []checkup.Finding) bool {
 	return slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Unchecked })
 }
 
-func checkUp(ctx context.Context, url string) (backend string, all []checkup.Finding, err error) {
-	if url, err = withoutParams(url, "owner", "renew"); err != nil { // lockerOptions reads the others
-		return "", nil, err
+func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err error) {
+	url, err := withoutParams(e.url, "owner", "renew") // lockerOptions reads the others
+	if err != nil {
+		return nil, err
 	}
 	u, open, err := driver.Find(url)
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	// A server that evicts would fail to open, which hides all other findings.
 	if slices.Contains([]string{"redis", "rediss", "valkey", "valkeys", "unix", "redlock", "redlocks"}, u.Scheme) && !u.Has("eviction") {
@@ -109,17 +168,18 @@ func checkUp(ctx context.Context, url string) (backend string, all []checkup.Fin
 			separator = "&"
 		}
 		if u, open, err = driver.Find(url + separator + "eviction=allow"); err != nil {
-			return "", nil, err
+			return nil, err
 		}
 	}
-	backend = u.Scheme
+	e.scheme = u.Scheme
 	opts := lockerOptions(u)
 	s, err := open.Open(checkup.ReadOnly(ctx), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, lock.ErrUnavailable) && strings.Contains(err.Error(), "is a replica") {
-		return backend, []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}}, nil
+		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}}, nil
 	} else if err != nil {
-		return backend, nil, err
+		return nil, err
 	}
+	e.traits = s.Traits()
 	if l, err := lock.New(s, opts...); err != nil {
 		defer s.Close() //nolint:errcheck // it has no locks
 		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "lock.Open rejects this URL", Mend: "correct the URL parameter"})
@@ -128,10 +188,10 @@ func checkUp(ctx context.Context, url string) (backend string, all []checkup.Fin
 	}
 	patient, ok := s.(checkup.Patient)
 	if !ok {
-		return backend, all, nil // the store has no settings to check
+		return all, nil // the store has no settings to check
 	}
 	found, err := patient.Checkup(ctx)
-	return backend, append(all, found...), err
+	return append(all, found...), err
 }
 
 // lockerOptions reads the parameters of u that must fit the store's limits.
@@ -150,14 +210,15 @@ func lockerOptions(u *driver.URL) []lock.SetupOption {
 	return opts
 }
 
-func printFindings(w io.Writer, backend string, all []checkup.Finding, whole, asJSON bool) error {
+func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSON bool) error {
 	if asJSON {
 		out := json.NewEncoder(w)
 		for _, f := range all {
 			if err := out.Encode(struct {
 				Store string `json:"store"`
+				Role  string `json:"role,omitempty"`
 				checkup.Finding
-			}{backend, f}); err != nil {
+			}{e.scheme, e.role, f}); err != nil {
 				return err
 			}
 		}
@@ -165,19 +226,25 @@ func printFindings(w io.Writer, backend string, all []checkup.Finding, whole, as
 	}
 	var b strings.Builder
 	if len(all) == 0 && whole {
-		fmt.Fprintf(&b, "%s: no problems found\n", backend)
+		fmt.Fprintf(&b, "%s: no problems found\n", e.label())
 	} else if whole && !hasProblem(all) {
-		fmt.Fprintf(&b, "%s: no problems found, but some checks were skipped\n", backend)
+		fmt.Fprintf(&b, "%s: no problems found, but some checks were skipped\n", e.label())
+	} else if e.role != "" && len(all) > 0 {
+		fmt.Fprintf(&b, "%s:\n", e.label())
 	}
 	for _, f := range all {
-		mark := " "
-		if f.Unchecked {
-			mark = "? not checked:"
-		} else if f.Grave {
-			mark = "!"
-		}
-		fmt.Fprintf(&b, "%s %s\n    why: %s\n    fix: %s\n", mark, f.What, f.Why, f.Mend)
+		b.WriteString(findingText(f))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+func findingText(f checkup.Finding) string {
+	mark := " "
+	if f.Unchecked {
+		mark = "? not checked:"
+	} else if f.Grave {
+		mark = "!"
+	}
+	return fmt.Sprintf("%s %s\n    why: %s\n    fix: %s\n", mark, f.What, f.Why, f.Mend)
 }

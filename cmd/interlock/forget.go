@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +21,8 @@ next "interlock run --once-per" then runs its period, even if that has succeeded
 
 Use it when a wrong clock has put the record in the future, or when a job is retired. To
 repeat one period, use "interlock run --rerun". Forget does not affect the lock, and a job
-that is running still records its success.
+that is running still records its success. During a move it removes the record from both
+stores.
 
 Exit codes:
 
@@ -58,7 +58,7 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 	case isMisuse(unreadable), errors.Is(unreadable, lock.ErrUnavailable), errors.Is(unreadable, context.DeadlineExceeded):
 		return 0, unreadable
 	}
-	l, err := openStore(ctx, o.url, lock.Logger(slog.New(slog.DiscardHandler)))
+	l, err := o.connect(ctx, noWarnings)
 	if err != nil {
 		return 0, err
 	}

@@ -18,25 +18,26 @@ import (
 
 // inspectFlags has the flags of the commands that read from a store.
 type inspectFlags struct {
-	url  string
+	stores
+
 	json bool
 }
 
 func (o *inspectFlags) flags(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	o.secondFlag(cmd)
 	cmd.Flags().BoolVar(&o.json, "json", false, "print one JSON object per line")
 }
 
 // with opens the store read-only, calls do, and returns the exit code.
 func (o *inspectFlags) with(cmd *cobra.Command, do func(ctx context.Context, l lock.Locker) (int, error)) int {
-	var err error
-	if o.url, err = storeURL(cmd, o.url); err != nil {
+	if err := o.resolve(cmd); err != nil {
 		return newReporter(false, false).misuse(cmd, err)
 	}
 	ctx, interrupted := interruptible()
 	code, err := func() (int, error) {
-		l, err := openStore(checkup.ReadOnly(ctx), o.url)
+		l, err := o.connect(checkup.ReadOnly(ctx))
 		if err != nil {
 			return 0, err
 		}

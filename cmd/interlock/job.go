@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -46,7 +48,7 @@ func killGrace(d time.Duration) time.Duration { return min(d/4, maxKillGrace) }
 // confirmedTTL returns how much time a renewal typically confirms. On ZooKeeper it proves a
 // request that is about three ticks old, and the shortest TTL is six ticks or more.
 func confirmedTTL(h *lock.Handle, g lock.Guarantees) time.Duration {
-	if g.Backend == "zookeeper" {
+	if slices.Contains(strings.Split(g.Backend, "+"), "zookeeper") { // also as one of two stores
 		return h.TTL() - g.MinTTL/2
 	}
 	return h.TTL()

@@ -48,7 +48,7 @@ func main() {
 		Version:       version(),
 	}
 	code := 0
-	root.AddCommand(newRun(&code), newAcquire(&code), newExtend(&code), newRelease(&code), newStatus(&code), newList(&code), newWatch(&code), newBreak(&code), newForget(&code), newDoctor(&code), newBench(&code), newTorture(&code), newMan())
+	root.AddCommand(newRun(&code), newAcquire(&code), newExtend(&code), newRelease(&code), newStatus(&code), newList(&code), newWatch(&code), newBreak(&code), newForget(&code), newCopyRecords(&code), newDoctor(&code), newBench(&code), newTorture(&code), newMan())
 	addGuard(root, &code)
 	root.SetFlagErrorFunc(flagError)
 	args := os.Args[1:]

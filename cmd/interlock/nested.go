@@ -26,16 +26,31 @@ const (
 	keySize      = 32
 )
 
+// hiddenSecond begins a LOCK_SECOND_URL that is encrypted likewise. The ciphertext, a slash and the
+// key's file follow. Were the variable removed, a program that reads it would use one store
+// without an error. Versions that know no second store pass it on unchanged.
+const hiddenSecond = "hidden-without-export-url://"
+
 // environment returns COMMAND's environment. Call cleanup when COMMAND has ended.
 func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) {
 	env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", parentURLEnv, parentKeyEnv, hiddenURLEnv}, name)
+		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", secondURLEnv, parentURLEnv, parentKeyEnv, hiddenURLEnv}, name)
 	})
 	env = append(env, "LOCK_NAME="+h.Name(), "LOCK_SLOT="+strconv.Itoa(h.Slot()))
 	if token, ok := h.Token(); ok {
 		env = append(env, "LOCK_TOKEN="+strconv.FormatInt(int64(token), 10))
 	}
+	first, removeKey := o.firstVariables()
+	second, removeSecondKey := o.secondVariables()
+	return slices.Concat(env, first, second), func() {
+		removeKey()
+		removeSecondKey()
+	}
+}
+
+// firstVariables passes the store on, in the form that earlier versions read.
+func (o *runOptions) firstVariables() (env []string, cleanup func()) {
 	url, variable := os.Getenv("LOCK_URL"), "LOCK_URL"
 	if driver.TrimURL(url) == "" {
 		url = ""
@@ -56,6 +71,56 @@ func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) 
 	if !hasPassword(url) {
 		return append(env, variable+"="+url), func() {}
 	}
+	text, path, cleanup := encrypt(url)
+	return append(env, parentURLEnv+"="+text, parentKeyEnv+"="+path), cleanup
+}
+
+// secondVariables passes the second store on.
+func (o *runOptions) secondVariables() (env []string, cleanup func()) {
+	url, cleanup := o.second, func() {}
+	if outer := givenSecond(""); outer != "" && !o.exportURL && o.overridesVariable() {
+		url = outer // LOCK_URL outlasts this run's flags, so its partner must too
+	}
+	if url == "" {
+		if _, set := os.LookupEnv(secondURLEnv); !set {
+			return nil, cleanup
+		}
+	} else if !o.exportURL && !strings.HasPrefix(url, hiddenSecond) && hasPassword(url) {
+		var text, path string
+		text, path, cleanup = encrypt(url)
+		url = hiddenSecond + text + "/" + path
+	}
+	return []string{secondURLEnv + "=" + url}, cleanup
+}
+
+// overridesVariable reports whether --url differs from a LOCK_URL, which may be hidden.
+func (o *runOptions) overridesVariable() bool {
+	url := driver.TrimURL(os.Getenv("LOCK_URL"))
+	if url == "" {
+		if os.Getenv(hiddenURLEnv) == "" {
+			return false
+		}
+		url, _ = parentURL() // a nested interlock reports the error
+	}
+	return driver.TrimURL(url) != driver.TrimURL(o.url)
+}
+
+// revealSecond decrypts url if an enclosing run has hidden it.
+func revealSecond(url string) (string, error) {
+	hidden, ok := strings.CutPrefix(url, hiddenSecond)
+	if !ok {
+		return url, nil
+	}
+	text, path, _ := strings.Cut(hidden, "/")
+	url, err := decrypt(text, path)
+	if err != nil {
+		return "", fmt.Errorf("cannot read the second store of the enclosing run (%w): set LOCK_SECOND_URL, or pass --export-url to that run", err)
+	}
+	return url, nil
+}
+
+// encrypt returns the ciphertext of url, and the file that has its key until cleanup.
+func encrypt(url string) (text, path string, cleanup func()) {
 	var key [keySize]byte
 	_, _ = rand.Read(key[:]) // never fails
 	path, cleanup, err := writeKey(key[:])
@@ -63,7 +128,7 @@ func (o *runOptions) environment(h *lock.Handle) (env []string, cleanup func()) 
 		path, cleanup = os.DevNull, func() {}
 	}
 	sealed := newCipher(key).Seal(nil, nil, []byte(url), nil) //nolint:gosec // the cipher chooses a random nonce
-	return append(env, parentURLEnv+"="+hex.EncodeToString(sealed), parentKeyEnv+"="+path), cleanup
+	return hex.EncodeToString(sealed), path, cleanup
 }
 
 // parentURL returns the store that an enclosing run has passed on, or "".

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/interlock-go/lock/driver"
 )
 
 const runLong = `Run acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
@@ -32,6 +30,9 @@ with file locks, which never expire.
 The store is --url, else LOCK_URL, else that of an enclosing run, else file:// (this
 user on this host only; not with --once-per or --ticket). An empty URL is an error. Put
 passwords in LOCK_URL: other users can see arguments.
+
+During a move to another store, the lock is also held on --second-url, else on
+LOCK_SECOND_URL, even beside --url. If both are empty, there is no second store.
 
 Exit codes are COMMAND's own, 128+n if signal n killed it, or:
 
@@ -94,6 +95,7 @@ func newRun(code *int) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL, else file://)")
+	o.secondFlag(cmd)
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
 	f.Var(&o.scheduled, "scheduled", "with --once-per: run the period that contains this time (default now)")
@@ -104,7 +106,7 @@ func newRun(code *int) *cobra.Command {
 	f.DurationVar(&o.maxHold, "max-hold", 0, "terminate COMMAND after this timeout")
 	f.DurationVar(&o.skipIfDone, "skip-if-done", 0, "after COMMAND succeeds, later runs with this flag skip it for this long")
 	f.IntVarP(&o.conflictCode, "conflict-exit-code", "E", exitHeld, "exit code if the lock is held")
-	f.BoolVar(&o.exportURL, "export-url", false, "pass LOCK_URL to COMMAND, including its password")
+	f.BoolVar(&o.exportURL, "export-url", false, "pass LOCK_URL and LOCK_SECOND_URL to COMMAND, including passwords")
 	f.IntVar(&o.slots, "slots", 1, "use a semaphore with this many slots")
 	f.StringVar(&o.owner, "owner", "", "label shown by status (default HOST:PID)")
 	f.BoolVar(&o.json, "json", false, "log JSON to standard error")
@@ -120,7 +122,7 @@ func checkRunArgs(cmd *cobra.Command, args []string) error {
 		return checkTicket(cmd, cmd.Flag("ticket").Value.String())
 	}
 	usage := "; usage: interlock run NAME -- COMMAND"
-	if strings.Contains(cmd.Flag("url").Value.String(), "?") {
+	if strings.Contains(cmd.Flag("url").Value.String()+cmd.Flag("second-url").Value.String(), "?") {
 		usage += "; put the URL in quotes if it has an '&'"
 	}
 	switch dash := cmd.ArgsLenAtDash(); {
@@ -138,8 +140,8 @@ func checkRunArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// chooseStore sets o.url, and the holds that the URL has and no flag overrides.
-func (o *runOptions) chooseStore(cmd *cobra.Command, name string) (err error) {
+// chooseStore sets the URLs, and the holds that they have and no flag overrides.
+func (o *runOptions) chooseStore(cmd *cobra.Command, name string) error {
 	if os.Getenv("LOCK_URL") == "" && !isNested(name) { // else NAME may be the URL of what the lock protects
 		if err := notURL(cmd, []string{name}); err != nil {
 			return err
@@ -147,27 +149,25 @@ func (o *runOptions) chooseStore(cmd *cobra.Command, name string) (err error) {
 	}
 	// A cron line can lose its URL without a trace, and each host would keep its own record.
 	hasDefault := !o.period.isSet() && o.ticket == ""
-	if o.url, err = storeURL(cmd, o.url); errors.Is(err, errNoStore) && hasDefault {
+	if err := o.resolve(cmd); errors.Is(err, errNoStore) && hasDefault {
 		if isNested(name) {
 			return misuse{cmd, errors.New("cannot determine the store of the enclosing run: set LOCK_URL or --url")}
 		}
 		if len(passwordsIn(name)) > 0 { // the URL was typed in place of NAME
 			return err
 		}
-		o.url = "file://"
+		o.stores = stores{url: "file://"}
 		newReporter(o.json, false).warn("default-store", "warning: no --url or LOCK_URL, so the lock covers only this user on this host; use --url file:// if that is intended")
 	} else if err != nil {
 		return err
 	}
-	if u, err := driver.ParseURL(o.url); err == nil { // else Open reports it
-		if o.period.isSet() || o.ticket != "" {
-			o.ignoreMinHold = true
-		} else if !cmd.Flags().Changed("min-hold") {
-			o.minHold = u.Duration("min_hold", 0)
-		}
-		if !cmd.Flags().Changed("max-hold") {
-			o.maxHold = u.Duration("max_hold", 0)
-		}
+	if o.period.isSet() || o.ticket != "" {
+		o.ignoreMinHold = true
+	} else if !cmd.Flags().Changed("min-hold") {
+		o.minHold = o.duration("min_hold", 0)
+	}
+	if !cmd.Flags().Changed("max-hold") {
+		o.maxHold = o.duration("max_hold", 0)
 	}
 	return nil
 }
@@ -203,6 +203,8 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 // source returns where the lock comes from.
 func (o *runOptions) source() (lockSource, error) {
 	switch {
+	case o.ticket != "" && o.second != "":
+		return nil, errTicketInMove
 	case o.ticket != "":
 		return &ticketSource{runOptions: o}, nil
 	case o.period.isSet():

@@ -69,18 +69,9 @@ func strayParameter(env []string) string {
 	return ""
 }
 
-// openStore is dialStore for a command that makes one attempt, and has no reporter.
+// openStore opens one store, also during a move.
 func openStore(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
-	defer newReporter(false, false).await("the store", slowStore)()
-	return dialStore(ctx, url, opts...)
-}
-
-// dialStore is lock.Open with a timeout. It prints the store's warnings, unless opts have
-// another Logger.
-func dialStore(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
-	return lock.Open(ctx, url, append([]lock.SetupOption{lock.Logger(newReporter(false, false).logger())}, opts...)...)
+	return stores{url: url}.connect(ctx, opts...)
 }
 
 // holdParams are the URL parameters that change how long a lock lasts. bench and torture

@@ -20,7 +20,7 @@ import (
 func withEnv(env ...string) func(*exec.Cmd) {
 	return func(c *exec.Cmd) {
 		c.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool {
-			return strings.HasPrefix(v, "LOCK_URL=") || strayParameter([]string{v}) != ""
+			return strings.HasPrefix(v, "LOCK_URL=") || strings.HasPrefix(v, "LOCK_SECOND_URL=") || strayParameter([]string{v}) != ""
 		}), env...)
 	}
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
+var errTicketInMove = errors.New(`tickets do not work during a move, and --second-url or LOCK_SECOND_URL is set: ` +
+	`put the steps under one "interlock run"; to finish a ticket from before the move, name only the store that issued it, ` +
+	`as in: LOCK_SECOND_URL= interlock release --url OLD_URL TICKET`)
+
 // checkTicket refuses an empty ticket before any connection. lock.Resume finds other mistakes.
 func checkTicket(cmd *cobra.Command, ticket string) error {
 	if driver.TrimURL(ticket) == "" {
@@ -63,9 +67,12 @@ type ticketOptions struct {
 // only argument.
 func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx context.Context, r *reporter, l lock.Locker, arg string) error) *cobra.Command {
 	o.conflictCode, o.ignoreMinHold = exitHeld, true
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if o.url, err = storeURL(cmd, o.url); err != nil {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := o.resolve(cmd); err != nil {
 			return err
+		}
+		if o.second != "" {
+			return misuse{cmd, errTicketInMove}
 		}
 		if cmd.Flag("for") != nil && o.lasts <= 0 {
 			return misuse{cmd, errors.New("--for must say how long the lock lasts unless it is released, as in --for 1h")}
@@ -82,6 +89,7 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	cmd.Flags().StringVar(&o.second, "second-url", "", "must be empty: tickets do not work during a move (default $LOCK_SECOND_URL)")
 	return cmd
 }
 
@@ -107,15 +115,6 @@ func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *report
 		return exitOS
 	}
 	return o.failed(r, cmd, err)
-}
-
-// duration returns a parameter of the URL.
-func (o *ticketOptions) duration(name string, def time.Duration) time.Duration {
-	u, err := driver.ParseURL(o.url)
-	if err != nil { // Open reports it
-		return def
-	}
-	return u.Duration(name, def)
 }
 
 // lockFor checks --for without a request, and returns the options for a lock that is detached

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/engine/optional"
+)
+
+const copyRecordsLong = `Copy-records gives both stores of a move the record of the last success of each job NAME,
+so that the new store does not repeat a period. Run it when all hosts use both stores, and
+before you drop the old one.
+
+It copies the later record, whichever store has it, under the job's lock. It prints one
+line for each NAME, and is safe to repeat.
+
+The exit code is the highest that applies to a NAME:
+
+      0  both stores have the record
+      1  neither store has a record
+     64  invalid arguments or URL, no second URL, or a store that keeps no records
+     69  store unavailable, or access denied
+     71  the result could not be printed
+     75  the job is running (see --wait)`
+
+// copyOptions are the flags of copy-records.
+type copyOptions struct{ lockOptions }
+
+func newCopyRecords(code *int) *cobra.Command {
+	var o copyOptions
+	cmd := &cobra.Command{
+		Use:     "copy-records [flags] NAME...",
+		Short:   "Copy the records of jobs to the new store during a move",
+		Long:    copyRecordsLong,
+		Example: "  interlock copy-records --wait 10m nightly-report monthly-invoices",
+		Args:    jobNames,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if err := o.resolve(cmd); err != nil {
+				return err
+			}
+			if o.second == "" {
+				return misuse{cmd, errors.New("missing second store URL: set LOCK_SECOND_URL, or pass --second-url")}
+			}
+			r, endLog := o.begin()
+			defer endLog()
+			ctx, interrupted := interruptible()
+			*code = o.copyAll(ctx, r, cmd, names)
+			if s := interrupted(); s != nil {
+				*code = r.interrupted(s)
+			}
+			return nil
+		},
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	o.secondFlag(cmd)
+	f.Var(&o.wait, "wait", `how long to wait in all for running jobs and the stores, or "forever" (default: try once)`)
+	f.BoolVar(&o.json, "json", false, "print one JSON object per NAME, and log JSON to standard error")
+	return cmd
+}
+
+func jobNames(cmd *cobra.Command, names []string) error {
+	if len(names) == 0 {
+		return misuse{cmd, errors.New("missing job name: stores cannot list their records")}
+	}
+	for i := range names {
+		if err := notURL(cmd, names[i:]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyAll goes on after a name has failed, and returns the exit code.
+func (o *copyOptions) copyAll(ctx context.Context, r *reporter, cmd *cobra.Command, names []string) (code int) {
+	l, err := o.open(ctx, r)
+	if err != nil {
+		return notAcquired(r, cmd, err)
+	}
+	defer l.Close()
+	for _, name := range names {
+		var last time.Time
+		var copied bool
+		err := o.retry(ctx, r, plainText(name), func() (err error) {
+			ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+			defer cancel()
+			last, copied, err = optional.TryCopyRecord(ctx, l, name)
+			return err
+		})
+		if err != nil && ctx.Err() != nil {
+			break
+		}
+		result, text := "present", "both stores already have "+describePeriod(last, time.Now())
+		switch {
+		case errors.Is(err, lock.ErrHeld):
+			result, text, code = "held", "not copied, because the job is running: repeat with --wait", max(code, notAcquired(r, cmd, err))
+		case err != nil:
+			result, text, code = "failed", "not copied", max(code, notAcquired(r, cmd, err))
+		case last.IsZero():
+			result, text, code = "none", "no record on either store", max(code, exitNoRecord)
+		case copied:
+			result, text = "copied", "copied "+describePeriod(last, time.Now())
+		}
+		if err := o.print(cmd.OutOrStdout(), copyLine{withoutPassword(name), result, last}, text); err != nil {
+			r.fail("output", err.Error())
+			code = max(code, exitOS)
+		}
+	}
+	return code
+}
+
+// copyLine is the output of copy-records --json.
+type copyLine struct {
+	Name        string    `json:"name"`
+	Result      string    `json:"result"`
+	LastSuccess time.Time `json:"last_success,omitzero"`
+}
+
+func (o *copyOptions) print(w io.Writer, line copyLine, text string) error {
+	if o.json {
+		return json.NewEncoder(w).Encode(line)
+	}
+	_, err := fmt.Fprintf(w, "%s: %s\n", plainText(line.Name), text)
+	return err
+}
