@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,6 +77,13 @@ type both struct {
 	distinct atomic.Bool // isOneStore has found two stores
 }
 
+// isPair reports whether g is the promise of a both.
+func isPair(g Guarantees) bool {
+	return strings.Contains(strings.ReplaceAll(g.Backend, "+table", ""), "+")
+}
+
+var errTicketInMove = fmt.Errorf("%w: tickets do not work during a move to another store: use an existing ticket with the URL of its own store alone", ErrUnsupported)
+
 type side struct {
 	Locker
 	promise Guarantees
@@ -85,6 +93,8 @@ type side struct {
 type pair struct {
 	handles [2]*Handle // in the order of sides
 	watches []func() bool
+	wait    *pairWait // or nil
+	waits   int       // how many the claim has begun
 }
 
 func (b *both) Traits() driver.Traits {
@@ -96,7 +106,11 @@ func (b *both) Do(ctx context.Context, claims []*driver.Claim) {
 	c := claims[0]
 	switch c.Op {
 	case driver.Take:
-		b.try(ctx, c)
+		if p, ok := c.Data.(*pair); ok && p.wait != nil {
+			b.checkWait(ctx, c, p.wait)
+		} else {
+			b.try(ctx, c)
+		}
 	case driver.Renew:
 		p := c.Data.(*pair)
 		b.each(p, c, func(i int, h *Handle) error { return b.sides[i].confirm(ctx, h, c.TTL) })
@@ -124,29 +138,13 @@ func (b *both) try(ctx context.Context, c *driver.Claim) {
 	}
 }
 
-// Wait waits for one lock, and then for the other.
-func (b *both) Wait(ctx context.Context, c *driver.Claim) {
-	before := c.Answer
-	b.hold(ctx, c, func(ctx context.Context, c *driver.Claim, i int) (*Handle, error) {
-		first := c.Data.(*pair).handles[b.start]
-		if first != nil { // the wait for the second ends soon, or with the first
-			joined, leave := first.Join(ctx)
-			defer leave()
-			limited, cancel := context.WithTimeout(joined, b.patience(c))
-			defer cancel()
-			ctx = limited
-		}
-		return b.sides[i].Acquire(ctx, c.Name, b.options(c, i)...)
-	})
-	if c.State != driver.Granted {
-		c.Answer = before
-	}
-}
-
 // hold takes both locks with take, or none. It reports whether it had the first one, and the
 // second was held.
 func (b *both) hold(ctx context.Context, c *driver.Claim, take func(context.Context, *driver.Claim, int) (*Handle, error)) (halfway bool) {
 	p := new(pair)
+	if before, ok := c.Data.(*pair); ok {
+		p.waits = before.waits
+	}
 	c.Data = p
 	for _, i := range [...]int{b.start, 1 - b.start} {
 		h, err := take(ctx, c, i)
@@ -191,28 +189,11 @@ func (b *both) take(ctx context.Context, c *driver.Claim, i int) (*Handle, error
 	return b.sides[i].TryAcquire(ctx, c.Name, b.options(c, i)...)
 }
 
-// queueLeast is the least time for which Wait stays in the first store's queue. Twice as long
-// is the most that a waiter may take to notice that the store is away.
-const queueLeast = 4 * time.Second
-
-// patience returns how long to wait for the second lock, while the first is held and not
-// renewed.
-func (b *both) patience(c *driver.Claim) time.Duration {
-	most := c.TTL / 8
-	if b.tie {
-		most = min(most, time.Second/2) // the second lock's holder may be waiting for the first
-	}
-	return time.Millisecond + backoff.Jitter(most)
-}
-
 // refuse sets the answer of a claim that did not get a lock. The Lockers make sure that
 // nothing of it is left.
 func (b *both) refuse(c *driver.Claim, i int, err error) {
 	if held, ok := errors.AsType[*HeldError](err); ok {
-		c.Answer = driver.Answer{State: driver.Held, Holder: held.Owner, Left: held.Left, Again: b.patience(c)}
-		if i == b.start { // Wait queues for it, so let it keep its place for a while
-			c.Again = queueLeast + backoff.Jitter(queueLeast)
-		}
+		c.Answer = driver.Answer{State: driver.Held, Holder: held.Owner, Left: held.Left, Again: waitCheck + backoff.Jitter(waitCheck)}
 		return
 	}
 	c.Answer = driver.Answer{State: driver.Gone, Err: b.named(i, err)}
@@ -309,6 +290,9 @@ func (b *both) free(ctx context.Context, c *driver.Claim) {
 	if p == nil {
 		c.Answer = driver.Answer{State: driver.Gone}
 		return
+	}
+	if p.wait != nil {
+		b.endWait(ctx, p.wait)
 	}
 	if c.Keep > 0 && b.owned != nil {
 		b.releaseWithMinHold(ctx, p, c)

@@ -47,8 +47,12 @@ func (l *locker) leaveHeld() {
 			h.running++ // a renewal that is under way may schedule it again
 		}
 		h.mu.Unlock()
-		if held {
-			l.scheduler.Remove(&h.entry)
+		if !held {
+			continue
+		}
+		l.scheduler.Remove(&h.entry)
+		if l.traits.Ends == EndsProcess { // no store will end it, and a closed pair sends no release
+			time.AfterFunc(h.TTL(), func() { h.giveUp() })
 		}
 	}
 }

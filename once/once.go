@@ -41,6 +41,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
 // Run is one attempt at a period. Its times are in UTC, and in whole milliseconds.
@@ -71,7 +72,8 @@ func Do(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn
 }
 
 // TryDo is Do with one attempt: it returns lock.ErrHeld at once if the period has not succeeded
-// yet, and another host has the lock.
+// yet, and another host has the lock. It waits only for a host that is copying the job's record to
+// another store.
 func TryDo(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
 	return job{locker: l, name: name, scheduled: scheduled, fn: fn}.do(ctx, opts)
 }
@@ -102,8 +104,11 @@ func (j job) do(ctx context.Context, opts []lock.Option) error {
 	j.scheduled = time.UnixMilli(j.scheduled.UnixMilli()).UTC()
 
 	// A period that is done need not wait for the lock, which a later one may have.
-	switch last, err := Last(ctx, j.locker, j.name); {
+	switch last, unequal, err := read(ctx, j.locker, j.name); {
 	case err == nil && j.isDone(last):
+		if unequal {
+			_, _, _ = optional.TryCopyRecord(ctx, j.locker, j.name) // the next call tries again
+		}
 		return nil
 	case err != nil && !(j.wait && errors.Is(err, lock.ErrUnavailable)):
 		return err
@@ -113,18 +118,22 @@ func (j job) do(ctx context.Context, opts []lock.Option) error {
 	if j.locker.Guarantees().Fencing != lock.FencingNone {
 		opts = append(opts, lock.WithToken())
 	}
-	withLock := lock.TryDo
+	withLock := tryPastCopy
 	if j.wait {
 		withLock = lock.Do
 	}
 	skipped := false
 	err := withLock(ctx, j.locker, j.name, func(locked context.Context, h *lock.Handle) error {
 		var last time.Time
+		var unequal bool
 		err := retry(locked, func(ctx context.Context) (err error) {
-			last, err = Last(ctx, j.locker, j.name)
+			last, unequal, err = read(ctx, j.locker, j.name)
 			return err
 		})
 		if skipped = err == nil && j.isDone(last); skipped {
+			if unequal {
+				_ = write(locked, j.locker, j.name, last) // the next call tries again
+			}
 			return nil
 		}
 		// After a loss another host may have run the period, and a read that it ended is no outage.
@@ -140,6 +149,22 @@ func (j job) do(ctx context.Context, opts []lock.Option) error {
 	if skipped {
 		return nil
 	}
+	return err
+}
+
+// tryPastCopy is lock.TryDo, but waits for a holder that only copies the job's record.
+func tryPastCopy(ctx context.Context, l lock.Locker, name string, fn func(context.Context, *lock.Handle) error, opts ...lock.Option) (err error) {
+	_ = optional.TryPastCopy(ctx, l, func() error {
+		ran := false
+		err = lock.TryDo(ctx, l, name, func(ctx context.Context, h *lock.Handle) error {
+			ran = true
+			return fn(ctx, h)
+		}, opts...)
+		if ran { // an ErrHeld is the job's own
+			return nil
+		}
+		return err
+	})
 	return err
 }
 

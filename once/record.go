@@ -20,15 +20,31 @@ const (
 // Last returns the latest period of the job name that succeeded, in UTC, or the zero Time if
 // none has. It makes one attempt, and takes no lock.
 func Last(ctx context.Context, l lock.Locker, name string) (time.Time, error) {
+	last, _, err := read(ctx, l, name)
+	return last, err
+}
+
+// twoRecorders is the Recorder of a Locker that is moving to another store.
+type twoRecorders interface {
+	CompareRecords(ctx context.Context, name string) (latest int64, unequal bool, err error)
+}
+
+// read is Last, and also reports whether one of two stores lacks that record.
+func read(ctx context.Context, l lock.Locker, name string) (time.Time, bool, error) {
 	var millis int64
+	var unequal bool
 	err := optional.UseRecord(ctx, l, "read the record of", name, func(ctx context.Context, r driver.Recorder) (err error) {
-		millis, err = r.ReadRecord(ctx, name)
+		if two, ok := r.(twoRecorders); ok {
+			millis, unequal, err = two.CompareRecords(ctx, name)
+		} else {
+			millis, err = r.ReadRecord(ctx, name)
+		}
 		return err
 	})
 	if err != nil || millis == 0 {
-		return time.Time{}, err
+		return time.Time{}, false, err
 	}
-	return time.UnixMilli(millis).UTC(), nil
+	return time.UnixMilli(millis).UTC(), unequal, nil
 }
 
 // Remove removes the record of the job name, so that its next attempt runs, whatever the period.
@@ -51,15 +67,18 @@ func raise(ctx context.Context, l lock.Locker, name string, scheduled time.Time)
 		case <-writing.Done():
 		}
 	})()
-	err := retry(writing, func(ctx context.Context) error {
-		return optional.UseRecord(ctx, l, "write the record of", name, func(ctx context.Context, r driver.Recorder) error {
-			return r.RaiseRecord(ctx, name, scheduled.UnixMilli())
-		})
-	})
+	err := retry(writing, func(ctx context.Context) error { return write(ctx, l, name, scheduled) })
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNotRecorded, err)
 	}
 	return nil
+}
+
+// write makes one attempt to raise the record.
+func write(ctx context.Context, l lock.Locker, name string, scheduled time.Time) error {
+	return optional.UseRecord(ctx, l, "write the record of", name, func(ctx context.Context, r driver.Recorder) error {
+		return r.RaiseRecord(ctx, name, scheduled.UnixMilli())
+	})
 }
 
 // retry repeats attempt while the store is unavailable, until ctx ends or for retryTimeout.
