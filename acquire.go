@@ -39,8 +39,11 @@ func (l *locker) TryAcquire(ctx context.Context, name string, opts ...Option) (*
 	return l.enter(ctx, "try", name, opts, l.try)
 }
 
+// takeFunc takes a lock whose name and settings are valid.
+type takeFunc = func(ctx context.Context, name string, s *settings) (*Handle, error)
+
 // enter checks the input, and calls take.
-func (l *locker) enter(ctx context.Context, op, name string, opts []Option, take func(context.Context, string, *settings) (*Handle, error)) (*Handle, error) {
+func (l *locker) enter(ctx context.Context, op, name string, opts []Option, take takeFunc) (*Handle, error) {
 	s, err := l.settings(ctx, name, opts)
 	if err != nil {
 		return nil, l.wrap(op, name, err)
@@ -53,7 +56,7 @@ func (l *locker) enter(ctx context.Context, op, name string, opts []Option, take
 }
 
 // observed calls take, and tells the Observer before and after.
-func (l *locker) observed(ctx context.Context, op, name string, s *settings, take func(context.Context, string, *settings) (*Handle, error)) (*Handle, error) {
+func (l *locker) observed(ctx context.Context, op, name string, s *settings, take takeFunc) (*Handle, error) {
 	l.emit(ctx, Event{Kind: EventCall, Name: name, Owner: s.owner})
 	began := driver.Now()
 	h, err := take(ctx, name, s)
@@ -90,6 +93,7 @@ func (l *locker) settings(ctx context.Context, name string, opts []Option) (*set
 			return nil, err
 		}
 	}
+	s.resolve(&l.traits)
 	return &s, s.check(&l.traits)
 }
 

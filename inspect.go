@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ type Entry = driver.Entry
 func Inspect(ctx context.Context, l Locker, name string) ([]Entry, error) {
 	o, s, err := inspector(ctx, l)
 	if err != nil {
-		return nil, fmt.Errorf("inspect %.64q: %w", name, err)
+		return nil, fmt.Errorf("inspect %.64q: %w", name, cmp.Or(checkName(name), err))
 	}
 	if err = checkName(name); err != nil {
 		return nil, o.wrap("inspect", name, err)
@@ -100,11 +101,9 @@ func List(ctx context.Context, l Locker, prefix string) iter.Seq2[Entry, error] 
 func Break(ctx context.Context, l Locker, e Entry) error {
 	o, s, err := inspector(ctx, l)
 	if err != nil {
-		return fmt.Errorf("break %.64q: %w", e.Name, err)
+		return fmt.Errorf("break %.64q: %w", e.Name, cmp.Or(checkHolder(e), err))
 	}
-	if e.ID == "" || e.Waits {
-		err = fmt.Errorf("%w: Entry is not a holder", ErrInvalid)
-	} else if err = checkName(e.Name); err == nil {
+	if err = checkHolder(e); err == nil {
 		err = o.aside(ctx, func(ctx context.Context) error { return s.Revoke(ctx, e) })
 	}
 	if o.detacher != nil && isDetachable(e.ID) && (err == nil || e.Lost && errors.Is(err, driver.ErrTaken)) {
@@ -114,6 +113,13 @@ func Break(ctx context.Context, l Locker, e Entry) error {
 		err = fmt.Errorf("%w: no longer held by that holder", ErrReleased)
 	}
 	return o.wrap("break", e.Name, err)
+}
+
+func checkHolder(e Entry) error {
+	if e.ID == "" || e.Waits {
+		return fmt.Errorf("%w: Entry is not a holder", ErrInvalid)
+	}
+	return checkName(e.Name)
 }
 
 // inspector returns the Locker and the store under l and its wrappers.

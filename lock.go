@@ -122,7 +122,8 @@ type Locker interface {
 	// the lock, or ErrUnavailable if the store did not answer.
 	TryAcquire(ctx context.Context, name string, opts ...Option) (*Handle, error)
 
-	// Guarantees returns what this Locker promises.
+	// Guarantees returns what this Locker promises. With start_if_down in a config
+	// entry, only Backend is set until the store has answered and passed its checks.
 	Guarantees() Guarantees
 
 	// Close ends the Context of every held lock with the cause ErrClosed, and then releases
@@ -240,6 +241,24 @@ func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 	l.waiter, _ = s.(driver.Waiter)
 	l.clocked = l.traits.Ends == EndsClock
 	l.findOptional()
+	if err := l.configure(opts); err != nil {
+		return nil, err
+	}
+	l.open, l.shut = context.WithCancel(context.Background())
+	l.life, l.end = context.WithCancel(context.Background())
+	l.batcher = batcher.New(l.life, s, l.traits, batcher.Limit{Calls: cmp.Or(l.traits.Calls, 64), WithSlow: 64}, l.abandonOrphan)
+	l.renews = batcher.NewForRenewals(l.life, s, l.traits, l.batcher)
+	l.scheduler = scheduler.New(l.due)
+	if w, ok := s.(driver.Warner); ok {
+		for _, warning := range w.Warnings() {
+			l.tell(slog.LevelWarn, warning)
+		}
+	}
+	return l, nil
+}
+
+// configure applies opts to the defaults, and checks the result against l.traits.
+func (l *locker) configure(opts []SetupOption) error {
 	l.setup.ttl = min(max(DefaultTTL, l.traits.MinTTL), l.traits.MaxTTL)
 	l.setup.owner = hostOwner()
 	l.setup.log = slog.New(slog.DiscardHandler)
@@ -251,20 +270,10 @@ func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 		err = tooWeak(l.traits.Guarantees, FencingVolatile)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("new locker on %s: %w", l.traits.Backend, err)
+		return fmt.Errorf("new locker on %s: %w", l.traits.Backend, err)
 	}
-	l.open, l.shut = context.WithCancel(context.Background())
-	l.life, l.end = context.WithCancel(context.Background())
-	l.batcher = batcher.New(l.life, s, l.traits, batcher.Limit{Calls: cmp.Or(l.traits.Calls, 64), WithSlow: 64}, l.abandonOrphan)
-	l.renews = batcher.NewForRenewals(l.life, s, l.traits, l.batcher)
-	l.scheduler = scheduler.New(l.due)
 	l.events.log = l.setup.log
-	if w, ok := s.(driver.Warner); ok {
-		for _, warning := range w.Warnings() {
-			l.tell(slog.LevelWarn, warning)
-		}
-	}
-	return l, nil
+	return nil
 }
 
 var hostOwner = sync.OnceValue(func() string {
@@ -289,8 +298,8 @@ func isNil(v any) bool {
 	return false
 }
 
-// Guarantees is what a Locker promises. It is comparable, and does not change while the
-// Locker is open. It has these fields:
+// Guarantees is what a Locker promises. It is comparable, and does not change once the
+// store is open. It has these fields:
 //
 //	Backend       string        // the store's name, such as "redis"
 //	Fencing       Fencing       // how reliable its fencing tokens are
@@ -310,6 +319,9 @@ func isNil(v any) bool {
 // With NumberedSlots, a semaphore consists of n numbered locks, at most 1,000. If callers
 // disagree on n, the largest counts instead of the smallest, and readers use no slot. If
 // Shared is false too, an exclusive lock on the same name occupies only slot 0.
+//
+// The Locker of a config entry with start_if_down can exist before its store is open. Until
+// then only Backend is set, and a MaxTTL of 0 tells you that the rest is unknown.
 type Guarantees = driver.Guarantees
 
 // Fencing says how reliable the tokens of a Locker are. A greater level promises more,

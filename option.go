@@ -41,6 +41,10 @@ type settings struct {
 	owner            string
 	others           int // see driver.Claim
 
+	// These apply only where the store has them: see resolve.
+	tokenIfAny      bool
+	graceIfExpiring time.Duration
+
 	// See resume.go.
 	detachable   bool
 	ticket       string  // of a resumed lock
@@ -66,6 +70,17 @@ func (s *setup) apply(opts []SetupOption) error {
 		}
 	}
 	return nil
+}
+
+// resolve applies the settings that depend on the store. Their callers cannot decide that, since
+// they may begin to wait before the store is open.
+func (s *settings) resolve(t *driver.Traits) {
+	if s.tokenIfAny && t.Fencing != FencingNone {
+		s.fenced = true
+	}
+	if s.graceIfExpiring > 0 && t.Ends == EndsClock {
+		s.grace = s.graceIfExpiring
+	}
 }
 
 // check refuses what the store cannot do.
@@ -288,7 +303,7 @@ func Grace(d time.Duration) Option {
 		if d < 0 {
 			return fmt.Errorf("%w: Grace %v is negative", ErrInvalid, d)
 		}
-		s.grace = d
+		s.grace, s.graceIfExpiring = d, 0
 		return nil
 	})
 }

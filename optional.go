@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -23,9 +24,15 @@ func optional[T any](s driver.Store, promised bool) (feature T, ok bool) {
 	return feature, ok
 }
 
-// unwrap returns the Locker under all wrappers of l, which may be nil.
+// unwrap returns the Locker under all wrappers of l, which may be nil. It is a *lazyLocker only
+// if the store is not open yet.
 func unwrap(l Locker) Locker {
 	for !isNil(l) {
+		if lazy, ok := l.(*lazyLocker); ok {
+			if opened := lazy.state.Load().opened; opened != nil {
+				return opened
+			}
+		}
 		u, ok := l.(interface{ Unwrap() Locker })
 		if !ok {
 			return l
@@ -40,6 +47,8 @@ func innermost(l Locker) (*locker, error) {
 	switch l := unwrap(l).(type) {
 	case *locker:
 		return l, nil
+	case *lazyLocker:
+		return l.current()
 	case nil:
 		return nil, fmt.Errorf("%w: nil Locker", ErrInvalid)
 	default:
@@ -61,6 +70,22 @@ func unsupported(g Guarantees, what string) error {
 
 // Innermost is innermost.
 func (option) Innermost(l Locker) (Locker, error) { return innermost(l) }
+
+// NotOpen is notOpen.
+func (option) NotOpen(l Locker) error { return notOpen(l) }
+
+// CheckName is checkName.
+func (option) CheckName(name string) error { return checkName(name) }
+
+// TokenIfAny returns the Option that is WithToken on a store that has tokens.
+func (option) TokenIfAny() Option {
+	return option(func(s *settings) error { s.tokenIfAny = true; return nil })
+}
+
+// GraceIfExpiring returns the Option that is Grace on a store whose locks expire.
+func (option) GraceIfExpiring(d time.Duration) Option {
+	return option(func(s *settings) error { s.graceIfExpiring = d; return nil })
+}
 
 // Publish returns the Option that sets driver.Claim.Publish.
 func (option) Publish() Option { return publish }

@@ -39,20 +39,28 @@ func Resume(ctx context.Context, l Locker, ticket string, opts ...Option) (*Hand
 	if err != nil {
 		return nil, fmt.Errorf("resume: %w", err)
 	}
+	if lazy, ok := unwrap(l).(*lazyLocker); ok {
+		return lazy.enter(ctx, "resume", t.name, opts, func(o *locker) takeFunc { return o.resumer(t, ticket) })
+	}
 	o, err := innermost(l)
 	if err != nil {
 		return nil, fmt.Errorf("resume %.64q: %w", t.name, err)
 	}
-	if err := t.checkStore(o.traits.Guarantees, o.detacher); err != nil {
-		return nil, o.wrap("resume", t.name, err)
-	}
-	return o.enter(ctx, "resume", t.name, opts, func(ctx context.Context, _ string, s *settings) (*Handle, error) {
-		h, err := o.resume(ctx, t, ticket, *s)
-		if ctx.Err() == nil && errors.Is(err, ErrLost) && t.address != 0 && o.setup.address != 0 && t.address != o.setup.address {
+	return o.enter(ctx, "resume", t.name, opts, o.resumer(t, ticket))
+}
+
+// resumer returns the part of Resume that needs the store.
+func (l *locker) resumer(t *ticket, text string) takeFunc {
+	return func(ctx context.Context, _ string, s *settings) (*Handle, error) {
+		if err := t.checkStore(l.traits.Guarantees, l.detacher); err != nil {
+			return nil, err
+		}
+		h, err := l.resume(ctx, t, text, *s)
+		if ctx.Err() == nil && errors.Is(err, ErrLost) && t.address != 0 && l.setup.address != 0 && t.address != l.setup.address {
 			err = fmt.Errorf("%w; the ticket was made with another host or path in the URL: check that this is the same store", err)
 		}
 		return h, err
-	})
+	}
 }
 
 func (l *locker) resume(ctx context.Context, t *ticket, text string, s settings) (*Handle, error) {

@@ -44,7 +44,7 @@ import (
 // Term is the period during which one process leads.
 type Term struct {
 	// Token is greater in each later term, whichever process leads. It is 0 if the store
-	// has no tokens; storing or encoding a Token of 0 fails.
+	// has no tokens, and every fence refuses 0.
 	Token lock.Token
 }
 
@@ -145,13 +145,10 @@ type candidate struct {
 
 // prepare completes the lock's options.
 func (c *candidate) prepare() {
-	g := c.locker.Guarantees()
-	if !c.mayOverlap && g.Ends == lock.EndsClock { // other locks do not end while a cut-off leader lives
-		c.opts = append(c.opts, lock.Grace(c.stopWithin))
+	if !c.mayOverlap {
+		c.opts = append(c.opts, optional.GraceIfExpiring(c.stopWithin)) // other locks do not end while a cut-off leader lives
 	}
-	if g.Fencing != lock.FencingNone {
-		c.opts = append(c.opts, lock.WithToken())
-	}
+	c.opts = append(c.opts, optional.TokenIfAny())
 	c.opts = append(c.opts, lock.Slots(1)) // one leader, even if the Locker's default is a shared lock
 	c.opts = append(c.opts, optional.Publish())
 }

@@ -42,7 +42,6 @@ func ObserveJobs(o Options, l lock.Locker, names ...string) (metric.Registration
 	if err != nil {
 		return nil, fmt.Errorf("lockotel: %w", err)
 	}
-	backend := attribute.String("interlock.backend", l.Guarantees().Backend)
 	return meter.RegisterCallback(func(ctx context.Context, observer metric.Observer) error {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
@@ -52,6 +51,7 @@ func ObserveJobs(o Options, l lock.Locker, names ...string) (metric.Registration
 			reads.Go(func() { times[i], errs[i] = once.Last(ctx, l, name) })
 		}
 		reads.Wait()
+		backend := attribute.String("interlock.backend", l.Guarantees().Backend) // final only once the store has answered
 		for i, name := range names {
 			if errs[i] != nil {
 				// After a callback's error, a periodic reader exports none of the program's metrics.

@@ -3,8 +3,10 @@
 package optional
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
@@ -19,6 +21,10 @@ type engine interface {
 // unexported has the functions of package lock that need no Locker. Every Option has them as methods.
 var unexported = lock.NoRenew().(interface {
 	Publish() lock.Option
+	TokenIfAny() lock.Option
+	GraceIfExpiring(d time.Duration) lock.Option
+	CheckName(name string) error
+	NotOpen(l lock.Locker) error
 	Innermost(l lock.Locker) (lock.Locker, error)
 })
 
@@ -28,7 +34,7 @@ var unexported = lock.NoRenew().(interface {
 func UseRecord(ctx context.Context, l lock.Locker, op, name string, use func(context.Context, driver.Recorder) error) error {
 	e, err := find(ctx, l)
 	if err != nil {
-		return fmt.Errorf("%s %.64q: %w", op, name, err)
+		return fmt.Errorf("%s %.64q: %w", op, name, cmp.Or(unexported.CheckName(name), err))
 	}
 	return e.UseRecord(ctx, op, name, use)
 }
@@ -45,6 +51,15 @@ func Watch(ctx context.Context, l lock.Locker, name string, changed func()) erro
 
 // Publish returns the Option that sets [driver.Claim].Publish.
 func Publish() lock.Option { return unexported.Publish() }
+
+// TokenIfAny is [lock.WithToken] for one acquisition, if the store has tokens.
+func TokenIfAny() lock.Option { return unexported.TokenIfAny() }
+
+// GraceIfExpiring is [lock.Grace] for one acquisition, if the store's locks expire. d must be positive.
+func GraceIfExpiring(d time.Duration) lock.Option { return unexported.GraceIfExpiring(d) }
+
+// NotOpen returns why the store of l is not open yet, or nil. After nil, the Guarantees of l are final.
+func NotOpen(l lock.Locker) error { return unexported.NotOpen(l) }
 
 func find(ctx context.Context, l lock.Locker) (engine, error) {
 	if ctx == nil {
