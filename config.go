@@ -2,17 +2,13 @@ package lock
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
+	"time"
 
-	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/textlist"
 )
 
 // Config is the part of a service's configuration that describes its Lockers.
@@ -24,19 +20,32 @@ type Config struct {
 
 // LockerConfig describes one Locker.
 //
-// Deprecated: Use config.Entry, which is the same type.
+// Deprecated: Use config.Entry, which is the same type and documents the fields.
 type LockerConfig struct {
-	URL     Secret  `json:"url" yaml:"url"` // as for Open
+	URL     Secret  `json:"url" yaml:"url"`
 	Purpose Purpose `json:"purpose" yaml:"purpose"`
 
-	// Fencing is the lowest level of fencing that an entry for correctness accepts.
-	// The default is FencingConsensus.
-	Fencing Fencing `json:"fencing,omitempty" yaml:"fencing,omitempty"`
+	Fencing Fencing       `json:"fencing,omitempty" yaml:"fencing,omitempty" mapstructure:"-"`
+	Shared  bool          `json:"shared,omitempty" yaml:"shared,omitempty"`
+	Slots   bool          `json:"slots,omitempty" yaml:"slots,omitempty"`
+	Records bool          `json:"records,omitempty" yaml:"records,omitempty"`
+	Tickets bool          `json:"tickets,omitempty" yaml:"tickets,omitempty"`
+	Leader  bool          `json:"leader,omitempty" yaml:"leader,omitempty"`
+	Extend  bool          `json:"extend,omitempty" yaml:"extend,omitempty"`
+	TTLs    textlist.List `json:"ttls,omitzero" yaml:"ttls,omitempty"`
 
-	// Shared and Slots require shared locks and semaphores of the store, so that a store
-	// without them fails at Open. They do not change the kind of lock that a call takes.
-	Shared bool `json:"shared,omitempty" yaml:"shared,omitempty"`
-	Slots  bool `json:"slots,omitempty" yaml:"slots,omitempty"`
+	SecondURL   Secret        `json:"second_url,omitempty" yaml:"second_url,omitempty" toml:"second_url" mapstructure:"second_url" koanf:"second_url"`
+	CopyRecords textlist.List `json:"copy_records,omitzero" yaml:"copy_records,omitempty" toml:"copy_records" mapstructure:"copy_records" koanf:"copy_records"`
+	StartIfDown bool          `json:"start_if_down,omitempty" yaml:"start_if_down,omitempty" toml:"start_if_down" mapstructure:"start_if_down" koanf:"start_if_down"`
+
+	viperKeys `json:"-" yaml:"-" toml:"-" mapstructure:",squash"`
+}
+
+// viperKeys receives the key "fencing" from viper, whose decoder (mapstructure before v2.5) cannot
+// turn a word into a number, and calls no method that could. The field must be exported for the
+// decoder, but LockerConfig.Fencing shadows it.
+type viperKeys struct {
+	Fencing string `xml:"-"`
 }
 
 // Purpose says how much harm a second holder would do.
@@ -52,10 +61,11 @@ const (
 	PurposeCorrectness Purpose = "correctness" // damage: each write needs a fencing token
 )
 
-// Format prints the entry with the URL as xxxxx. Without it, fmt would show the URL of a
+// Format prints the entry with its URLs as xxxxx. Without it, fmt would show the URL of a
 // *LockerConfig in a struct when the verb does not fit a pointer, such as %s.
 func (e LockerConfig) Format(f fmt.State, verb rune) {
 	type bare LockerConfig
+	e.Fencing, _ = e.fencing()
 	fmt.Fprintf(f, fmt.FormatString(f, verb), bare(e))
 }
 
@@ -65,136 +75,85 @@ func (c Config) Format(f fmt.State, verb rune) {
 	fmt.Fprintf(f, fmt.FormatString(f, verb), bare(c))
 }
 
-// Set is the opened Lockers of a Config. Its methods may be called from many goroutines
-// at once.
-//
-// Deprecated: Use config.Set, which is the same type.
-type Set struct {
-	entries map[string]*setEntry
-	lockers []*sharedLocker
-	closed  atomic.Bool
+// entryConfig is a LockerConfig whose texts are parsed.
+type entryConfig struct {
+	LockerConfig
+	name string
+	ttls []time.Duration
 }
 
-// setEntry is one entry of a Set.
-type setEntry struct {
-	*sharedLocker
-	fenced *FencedLocker // nil if its purpose is efficiency
-}
-
-// sharedLocker is the Locker of all entries that have one URL.
-type sharedLocker struct {
-	names  []string // of the entries
-	locker Locker
-}
-
-// Open opens the Lockers of all entries. Entries with equal URLs share one Locker. opts
-// apply to every Locker, and override the parameters of the URLs. Package config shows how
-// to read a Config from a file.
-//
-// Open returns ErrInvalid for a mistake in an entry, ErrNoToken if a store's fencing level
-// is too low for its entry, and ErrUnsupported if a store lacks a required kind of lock.
-// The error names every entry that has a fault, and nothing is left open.
-func (c Config) Open(ctx context.Context, opts ...SetupOption) (*Set, error) {
-	if err := c.check(); err != nil {
-		return nil, fmt.Errorf("config: %w", err)
-	}
-	s := &Set{entries: make(map[string]*setEntry)}
-	if err := s.open(ctx, c, opts); err != nil {
-		return nil, errors.Join(fmt.Errorf("config: %w", err), s.Close())
-	}
-	return s, nil
-}
-
-// check finds the mistakes that can be found without a connection.
-func (c Config) check() error {
-	if len(c.Lockers) == 0 {
-		return fmt.Errorf("%w: no lockers", ErrInvalid)
-	}
+// parse also returns all mistakes in e that do not depend on its store.
+func (e LockerConfig) parse(name string) (*entryConfig, []error) {
 	var mistakes []error
-	for _, name := range slices.Sorted(maps.Keys(c.Lockers)) {
-		e := c.Lockers[name]
-		if _, _, err := driver.Find(string(e.URL)); err != nil {
-			mistakes = append(mistakes, entryError(err, name))
+	mistake := func(format string, args ...any) {
+		mistakes = append(mistakes, fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...)))
+	}
+	var err error
+	if e.Fencing, err = e.fencing(); err != nil {
+		mistakes = append(mistakes, err)
+	}
+	e.Purpose = Purpose(strings.ToLower(strings.TrimSpace(string(e.Purpose))))
+	switch e.Purpose {
+	case PurposeEfficiency:
+		if e.Fencing != FencingNone {
+			mistake("fencing %v requires purpose correctness", e.Fencing)
 		}
-		if err := e.check(); err != nil {
-			mistakes = append(mistakes, entryError(err, name))
+	case PurposeCorrectness:
+		e.Fencing = cmp.Or(e.Fencing, FencingConsensus)
+		if e.Fencing > FencingConsensus {
+			mistake("fencing %v (have volatile, durable, consensus)", e.Fencing)
+		}
+		if e.Shared || e.Slots {
+			mistake("fencing tokens require an exclusive lock: put shared and slots in a second entry with the same URL and the purpose efficiency")
+		}
+		if e.StartIfDown {
+			mistake("start_if_down requires purpose efficiency")
+		}
+	default:
+		mistake("unknown purpose %q: use efficiency if a second holder only wastes work, correctness if it would corrupt data", string(e.Purpose))
+	}
+	if strings.TrimSpace(string(e.SecondURL)) == "" {
+		e.SecondURL, e.CopyRecords = "", textlist.List{}
+	} else if e.Tickets {
+		mistakes = append(mistakes, fmt.Errorf("tickets: %w: a lock on two stores cannot be detached: do without tickets while second_url is set", ErrUnsupported))
+	}
+	for _, job := range textlist.Items(e.CopyRecords) {
+		if err := checkName(job); err != nil {
+			mistakes = append(mistakes, fmt.Errorf("copy_records: %w", err))
 		}
 	}
-	return errors.Join(mistakes...)
+	parsed := &entryConfig{LockerConfig: e, name: name}
+	for _, text := range textlist.Items(e.TTLs) {
+		ttl, err := time.ParseDuration(strings.TrimSpace(text))
+		if err != nil || ttl <= 0 {
+			mistake("ttls: %.32q is not a positive duration with a unit, such as 30s, 5m or 24h", text)
+		}
+		parsed.ttls = append(parsed.ttls, ttl)
+	}
+	return parsed, mistakes
 }
 
-func (e LockerConfig) check() error {
-	switch {
-	case e.Purpose != PurposeEfficiency && e.Purpose != PurposeCorrectness:
-		return fmt.Errorf("%w: unknown purpose %q: use efficiency if a second holder only wastes work, correctness if it would corrupt data", ErrInvalid, string(e.Purpose))
-	case e.Purpose == PurposeEfficiency && e.Fencing != FencingNone:
-		return fmt.Errorf("%w: fencing %v requires purpose correctness", ErrInvalid, e.Fencing)
-	case e.Purpose == PurposeCorrectness && (e.Shared || e.Slots):
-		return fmt.Errorf("%w: fencing tokens require an exclusive lock: put shared and slots in a second entry with the same URL and the purpose efficiency", ErrInvalid)
-	case e.Fencing > FencingConsensus:
-		return fmt.Errorf("%w: fencing %v (have volatile, durable, consensus)", ErrInvalid, e.Fencing)
+// fencing returns the entry's level, whichever decoder has read it. If both viper and the program
+// have set one, the higher counts.
+func (e LockerConfig) fencing() (Fencing, error) {
+	text := cmp.Or(e.viperKeys.Fencing, "none")
+	if n, err := strconv.ParseUint(text, 10, 8); err == nil { // a constant that was given to viper
+		return max(e.Fencing, Fencing(n)), nil
 	}
-	return nil
+	var level Fencing
+	err := level.UnmarshalText([]byte(text))
+	return max(e.Fencing, level), err
 }
 
-// checkKinds refuses a store that lacks a kind of lock that the entry requires.
-func (e LockerConfig) checkKinds(g Guarantees) error {
-	var missing []error
-	if e.Shared {
-		missing = append(missing, (&settings{others: driver.Any}).checkKind(g))
-	}
-	if e.Slots {
-		missing = append(missing, (&settings{others: 1}).checkKind(g))
-	}
-	return errors.Join(missing...)
-}
-
-func (s *Set) open(ctx context.Context, c Config, opts []SetupOption) error {
-	var urls []Secret // of s.lockers; not kept, since they have passwords
-	for _, name := range slices.Sorted(maps.Keys(c.Lockers)) {
-		i := slices.Index(urls, c.Lockers[name].URL)
-		if i < 0 {
-			i = len(urls)
-			urls, s.lockers = append(urls, c.Lockers[name].URL), append(s.lockers, new(sharedLocker))
-		}
-		s.lockers[i].names = append(s.lockers[i].names, name)
-		s.entries[name] = &setEntry{sharedLocker: s.lockers[i]}
-	}
-	err := s.each(func(i int, l *sharedLocker) (err error) {
-		l.locker, err = Open(ctx, string(urls[i]), opts...)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	var weak []error
-	for _, name := range slices.Sorted(maps.Keys(c.Lockers)) {
-		e := s.entries[name]
-		if err := c.Lockers[name].checkKinds(e.locker.Guarantees()); err != nil {
-			weak = append(weak, entryError(err, name))
-		}
-		if c.Lockers[name].Purpose == PurposeCorrectness {
-			if e.fenced, err = Fenced(e.locker, cmp.Or(c.Lockers[name].Fencing, FencingConsensus)); err != nil {
-				weak = append(weak, entryError(fmt.Errorf("purpose correctness: %w; set the entry's fencing field to accept a lower level", err), name))
-			}
+// entryErrors names the entries before each error that is not nil, and joins the errors.
+func entryErrors(errs []error, names ...string) error {
+	var named []error
+	for _, err := range errs {
+		if err != nil {
+			named = append(named, entryError(err, names...))
 		}
 	}
-	return errors.Join(weak...)
-}
-
-// each calls f for all Lockers at the same time, and joins the errors.
-func (s *Set) each(f func(i int, l *sharedLocker) error) error {
-	errs := make([]error, len(s.lockers))
-	var wg sync.WaitGroup
-	for i, l := range s.lockers {
-		wg.Go(func() {
-			if err := f(i, l); err != nil {
-				errs[i] = entryError(err, l.names...)
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(named...)
 }
 
 // entryError names the entries that an error is about.
@@ -208,66 +167,4 @@ func quoted(names []string) string {
 		q[i] = strconv.Quote(name)
 	}
 	return strings.Join(q, ", ")
-}
-
-// Locker returns the Locker of an entry for efficiency. It returns ErrInvalid if there is
-// no such entry, or if it is for correctness.
-//
-// Entries with equal URLs have the same Locker. Close the Set, not the Locker.
-func (s *Set) Locker(name string) (Locker, error) {
-	e, err := s.entry(name)
-	switch {
-	case err != nil:
-		return nil, err
-	case e.fenced != nil:
-		return nil, entryError(fmt.Errorf("%w: configured for correctness: use Set.Fenced", ErrInvalid), name)
-	}
-	return e.locker, nil
-}
-
-// Fenced returns the FencedLocker of an entry for correctness. It returns ErrInvalid if
-// there is no such entry, or if it is for efficiency.
-func (s *Set) Fenced(name string) (*FencedLocker, error) {
-	e, err := s.entry(name)
-	switch {
-	case err != nil:
-		return nil, err
-	case e.fenced == nil:
-		return nil, entryError(fmt.Errorf("%w: configured for efficiency: use Set.Locker", ErrInvalid), name)
-	}
-	return e.fenced, nil
-}
-
-func (s *Set) entry(name string) (*setEntry, error) {
-	if s == nil || s.entries == nil {
-		return nil, entryError(fmt.Errorf("%w: uninitialized Set: use Config.Open", ErrInvalid), name)
-	}
-	if s.closed.Load() {
-		return nil, entryError(ErrClosed, name)
-	}
-	e := s.entries[name]
-	if e == nil {
-		return nil, entryError(fmt.Errorf("%w: not configured (have %s)", ErrInvalid, quoted(slices.Sorted(maps.Keys(s.entries)))), name)
-	}
-	return e, nil
-}
-
-// Close closes all Lockers at the same time, so it takes no longer than one of them, and
-// joins their errors. A second call returns ErrClosed.
-func (s *Set) Close() error {
-	if s == nil {
-		return fmt.Errorf("close set: %w: nil Set", ErrInvalid)
-	}
-	if s.closed.Swap(true) {
-		return fmt.Errorf("close set: %w", ErrClosed)
-	}
-	return s.each(func(_ int, l *sharedLocker) error {
-		if l.locker == nil { // it could not be opened
-			return nil
-		}
-		if err := l.locker.Close(); !errors.Is(err, ErrClosed) { // else a user has closed it, against the advice
-			return err
-		}
-		return nil
-	})
 }

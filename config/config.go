@@ -1,11 +1,14 @@
 // Package config opens the Lockers that a service's configuration describes, so that you
 // can change stores without changing code. Each entry has a name of your choice, the URL of
-// its store, and a purpose, which says how much harm a second holder would do:
+// its store, a purpose, which says how much harm a second holder would do, and what else your
+// code needs from the store. A store that does not meet these needs is an error at start-up:
 //
 //	lockers:
 //	  reports:
 //	    url: redis://cache:6379?ttl=15s
 //	    purpose: efficiency
+//	    records: true
+//	    ttls: [10s, 5m]
 //	  inventory:
 //	    url: etcd://e1:2379,e2:2379,e3:2379
 //	    purpose: correctness
@@ -28,7 +31,7 @@
 //
 // Make your decoder refuse unknown keys, as above, or with DisallowUnknownFields in
 // encoding/json. Otherwise it silently drops a misspelt key, or a ttl that stands beside
-// the URL instead of in it. The [guide] has a complete loader.
+// the URL instead of in it. The [guide] has a complete loader, and covers viper and koanf.
 //
 // Config, [Entry] and [Set] are aliases, so their comments list their fields and methods.
 // Only their names in package lock are deprecated.
@@ -42,6 +45,7 @@ package config
 import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/textlist"
 )
 
 // Config is the part of a service's configuration that describes its Lockers. It has one
@@ -53,27 +57,50 @@ import (
 //
 //	func (c Config) Open(ctx context.Context, opts ...lock.SetupOption) (*Set, error)
 //
-// Entries with equal URLs share one Locker. opts apply to every Locker, and override the
-// parameters of the URLs.
+// Entries share one Locker if both their URL and their SecondURL are equal. opts apply to every
+// Locker, and override the parameters of the URLs.
 //
-// Open returns lock.ErrInvalid for a mistake in an entry, lock.ErrNoToken if a store's
-// fencing level is too low for its entry, and lock.ErrUnsupported if a store lacks a
-// required kind of lock. It also returns the errors of [lock.Open]. The error names every
-// entry that has a fault, and nothing is left open.
+// Open returns lock.ErrInvalid for a mistake in an entry or a TTL that its store refuses,
+// lock.ErrNoToken if a store's fencing level is too low, and lock.ErrUnsupported if a store does
+// not meet another need. It also returns the errors of [lock.Open]. The error names every entry
+// that has a fault, each unmet need, and the stores that would do. Nothing is left open.
 type Config = lock.Config
 
-// Entry describes one Locker. The keys in YAML and JSON are its fields' names in lower
-// case:
+// Entry describes one Locker. It is comparable. The keys in a file are its fields' names in
+// lower case, with underscores between words, as in second_url. Two fields are required:
 //
-//	URL     Secret       // as for lock.Open, with settings such as ttl as parameters
-//	Purpose Purpose      // Efficiency or Correctness; required
+//	URL     Secret  // as for lock.Open, with settings such as ttl as parameters
+//	Purpose Purpose // Efficiency or Correctness, in any case
+//
+// These state what your code needs. They only make Open refuse an unsuitable store, and do not
+// change or limit any call:
+//
 //	Fencing lock.Fencing // for Correctness, the lowest level to accept; consensus by default
-//	Shared  bool         // for Efficiency, require a store with read-write locks
-//	Slots   bool         // for Efficiency, require a store with semaphores
+//	Shared  bool         // for Efficiency, lock.Shared
+//	Slots   bool         // for Efficiency, lock.Slots
+//	Records bool         // package once
+//	Tickets bool         // lock.Detachable and lock.Resume
+//	Leader  bool         // leader.Run, with the Locker's default TTL or one of TTLs
+//	Extend  bool         // Handle.Extend to another TTL
+//	TTLs    List         // the durations for lock.TTL, Handle.Extend and Handle.Detach
 //
-// Shared and Slots only make Open refuse an unsuitable store. They do not change the kind
-// of lock that a call takes.
+// These change how the Locker works:
+//
+//	SecondURL   Secret // during a move, hold each lock on this store too; tokens come from URL
+//	CopyRecords List   // with SecondURL, the jobs whose records are copied between the stores
+//	StartIfDown bool   // for Efficiency, let Open succeed while the store is unavailable
+//
+// viper cannot decode a word into Fencing, and leaves that field 0. The Entry keeps the level
+// for Open in an unexported field, which encoders omit.
 type Entry = lock.LockerConfig
+
+// List is a comparable list of up to 64 texts:
+//
+//	config.Entry{TTLs: config.List{"10s", "5m"}}
+//
+// Empty items do not count. If there is only one item, commas divide it into any number of
+// items. So a file may have a list or a text, and an environment variable can be "10s, 5m".
+type List = textlist.List
 
 // Set has the opened Lockers of a [Config]. Its methods may be called from many goroutines
 // at once:
@@ -85,6 +112,7 @@ type Entry = lock.LockerConfig
 // Locker returns an entry for [Efficiency], and Fenced an entry for [Correctness]. Both
 // return lock.ErrInvalid if there is no such entry, or if it has the other purpose. Call
 // them at start-up, so that a service whose code and configuration disagree does not start.
+// If no entry has the exact name, they look for it in lower case, which is how viper reads it.
 //
 // Close closes all Lockers at the same time, and joins their errors. Close the Set, not its
 // Lockers, since entries may share one.

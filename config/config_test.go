@@ -25,6 +25,7 @@ import (
 type scheme struct {
 	name           string
 	opened, closed atomic.Int64
+	down           atomic.Bool
 }
 
 var (
@@ -42,6 +43,9 @@ func newScheme() *scheme {
 		if u.Path == "refused" {
 			return nil, errDialling
 		}
+		if s.down.Load() {
+			return nil, lock.ErrUnavailable
+		}
 		st := &store{Store: memory.NewStore(), scheme: s, leaky: u.Path == "leaky", basic: u.Path == "basic", fencing: driver.FencingConsensus}
 		if u.User != "" {
 			if err := st.fencing.UnmarshalText([]byte(u.User)); err != nil {
@@ -58,7 +62,7 @@ type store struct {
 	*memory.Store
 	scheme  *scheme
 	leaky   bool
-	basic   bool // only exclusive locks, and whole seconds
+	basic   bool // only exclusive locks, with three TTLs of whole seconds up to a minute
 	fencing driver.Fencing
 }
 
@@ -67,8 +71,16 @@ func (s *store) Traits() driver.Traits {
 	t.Backend, t.Fencing = "fake", s.fencing
 	if s.basic {
 		t.Shared, t.Slots, t.TTLStep = false, false, time.Second
+		t.Records, t.Detach, t.Extend, t.MaxTTL = false, false, false, time.Minute
 	}
 	return t
+}
+
+func (s *store) DistinctTTLs() int {
+	if s.basic {
+		return 3
+	}
+	return 0
 }
 
 func (s *store) Close() error {
@@ -160,7 +172,14 @@ func TestConfigRefusesBeforeDialling(t *testing.T) {
 		want string
 	}{
 		{Entry{URL: s.url("h")}, "purpose"},
-		{Entry{URL: s.url("h"), Purpose: "Efficiency"}, `purpose "Efficiency"`},
+		{Entry{URL: s.url("h"), Purpose: "speed"}, `purpose "speed"`},
+		{Entry{URL: s.url("h2"), Purpose: Correctness, StartIfDown: true}, "start_if_down requires purpose efficiency"},
+		{Entry{URL: s.url("h"), Purpose: Efficiency, TTLs: List{"10s", "30"}}, `ttls: "30" is not a positive duration with a unit`},
+		{Entry{URL: s.url("h"), Purpose: Efficiency, TTLs: List{"10s, -1s"}}, `ttls: "-1s"`},
+		{Entry{URL: s.url("h"), Purpose: Efficiency, SecondURL: "redsi://h"}, "unknown scheme"},
+		{Entry{URL: s.url("h"), Purpose: Efficiency, SecondURL: s.url("h2"), Tickets: true}, "tickets: not supported"},
+		{Entry{URL: s.url("h"), Purpose: Efficiency, SecondURL: s.url("h2"), CopyRecords: List{strings.Repeat("n", 513)}}, "copy_records"},
+		{Entry{URL: s.url("h?ttl=5"), Purpose: Efficiency}, `"ttl"`},
 		{Entry{URL: s.url("h"), Purpose: Efficiency, Fencing: lock.FencingVolatile}, "requires purpose correctness"},
 		{Entry{URL: s.url("h"), Purpose: Correctness, Fencing: 9}, "Fencing(9)"},
 		{Entry{Purpose: Efficiency}, "URL: empty"},
@@ -200,7 +219,6 @@ func TestConfigOpenFails(t *testing.T) {
 	}{
 		{Entry{URL: "h/refused", Purpose: Efficiency}, errDialling, `locker "b"`},
 		{Entry{URL: "h/refused", Purpose: Efficiency}, lock.ErrRefused, `locker "b"`},
-		{Entry{URL: "h?ttl=5", Purpose: Efficiency}, lock.ErrInvalid, `"ttl"`},
 		{Entry{URL: "h?tll=5s", Purpose: Efficiency}, lock.ErrInvalid, `did you mean "ttl"?`},
 		{Entry{URL: "h?ttl=9000h", Purpose: Efficiency}, lock.ErrInvalid, `locker "b"`},
 		{Entry{URL: "durable@h", Purpose: Correctness}, lock.ErrNoToken, "available on etcd, zookeeper"},
@@ -278,7 +296,7 @@ func TestConfigText(t *testing.T) {
 	// YAML packages use the same text methods; the names must agree too.
 	for _, typ := range []reflect.Type{reflect.TypeFor[Config](), reflect.TypeFor[Entry]()} {
 		for field := range typ.Fields() {
-			if tag := field.Tag; tag.Get("yaml") == "" || tag.Get("yaml") != tag.Get("json") {
+			if tag := field.Tag; tag.Get("yaml") == "" || tag.Get("yaml") != strings.Replace(tag.Get("json"), "omitzero", "omitempty", 1) {
 				t.Errorf("%v.%s: tags %s", typ, field.Name, tag)
 			}
 		}
@@ -300,7 +318,7 @@ func TestSecretIsNotPrinted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lc := Entry{URL: secret, Purpose: Efficiency}
+	lc := Entry{URL: secret, SecondURL: secret, Purpose: Efficiency}
 	values := []any{
 		secret, &secret, []Secret{secret}, map[string]Secret{"a": secret}, lc, &lc, struct{ C *Entry }{&lc}, struct{ C *Config }{&Config{Lockers: map[string]Entry{"a": lc}}}, Config{Lockers: map[string]Entry{"a": lc}},
 		u, *u, []driver.URL{*u}, struct{ U driver.URL }{*u}, struct{ u driver.URL }{*u}, struct{ u *driver.URL }{u}, set, struct{ S *Set }{set},

@@ -105,10 +105,10 @@ func (f Fencing) MarshalText() ([]byte, error) {
 }
 
 // UnmarshalText implements [encoding.TextUnmarshaler]: none, volatile, durable
-// or consensus.
+// or consensus, in any case.
 func (f *Fencing) UnmarshalText(text []byte) error {
 	for i, name := range fencingNames {
-		if string(text) == name {
+		if strings.EqualFold(strings.TrimSpace(string(text)), name) {
 			*f = Fencing(i)
 			return nil
 		}

@@ -142,6 +142,9 @@ func (st *store) Traits() driver.Traits {
 	}
 }
 
+// DistinctTTLs returns how many different TTLs can be in use at a time. Each needs a lease.
+func (*store) DistinctTTLs() int { return maxTTLs }
+
 // MaxCalls returns how many calls may be under way to distant servers. gRPC sends them over
 // one connection.
 func (*store) MaxCalls() int { return 32 }

@@ -112,6 +112,9 @@ func (st *store) Traits() driver.Traits {
 	return t
 }
 
+// DistinctTTLs returns how many different TTLs can be in use at a time. Each needs a session.
+func (*store) DistinctTTLs() int { return maxTTLs }
+
 // MaxCalls returns how many calls may be under way if the round trip is long.
 func (st *store) MaxCalls() int {
 	if st.pooled { // calls are not pipelined

@@ -115,6 +115,9 @@ func (st *store) Traits() driver.Traits {
 	}
 }
 
+// DistinctTTLs returns how many different TTLs can be in use at a time. Each needs a session.
+func (*store) DistinctTTLs() int { return maxClasses }
+
 // slack allows for the drift of clocks over a short TTL. The servers round a session's
 // end up.
 const slack = 10 * time.Millisecond
