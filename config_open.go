@@ -133,15 +133,15 @@ func (g *entryGroup) connect(ctx context.Context) (l Locker, err error) {
 		return nil, entryErrors([]error{err, g.adviseOnDefaults(err)}, g.names...)
 	}
 	if err := g.checkNeeds(capabilitiesOf(l)); err != nil {
-		return nil, errors.Join(err, l.Close())
+		if closing := l.Close(); !errors.Is(closing, ErrUnavailable) { // which would pass for an outage
+			err = errors.Join(err, closing)
+		}
+		return nil, err
 	}
 	var jobs []string
 	for _, e := range g.entries {
 		jobs = append(jobs, textlist.Items(e.CopyRecords)...)
 	}
-	if len(jobs) > 0 {
-		slices.Sort(jobs)
-		copyRecordsInBackground(l, slices.Compact(jobs))
-	}
+	copyRecordsInBackground(l, jobs)
 	return l, nil
 }
