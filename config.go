@@ -158,8 +158,16 @@ func entryErrors(errs []error, names ...string) error {
 
 // entryError names the entries that an error is about.
 func entryError(err error, names ...string) error {
-	return fmt.Errorf("locker %s: %w", quoted(names), err)
+	return &namedError{names, err}
 }
+
+type namedError struct {
+	names []string
+	err   error
+}
+
+func (e *namedError) Error() string { return "locker " + quoted(e.names) + ": " + e.err.Error() }
+func (e *namedError) Unwrap() error { return e.err }
 
 func quoted(names []string) string {
 	q := make([]string, len(names))

@@ -11,6 +11,9 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
+// leaderGrace is the default of leader.StopWithin. test/config fails if they differ.
+const leaderGrace = 5 * time.Second
+
 // capabilities is what decides whether a Locker accepts a call.
 type capabilities struct {
 	driver.Traits
@@ -71,22 +74,21 @@ func (g *entryGroup) unmetNeeds(e *entryConfig, c *capabilities) (faults []error
 	}
 	need("records", e.Records, checkRecords(c.Guarantees))
 	need("tickets", e.Tickets, (&settings{detachable: true}).checkKind(c.Guarantees))
-	locks, leading := g.calls(e, c)
 	for _, store := range c.stores() {
 		need("shared", e.Shared, (&settings{others: driver.Any}).checkKind(store.Guarantees))
 		need("slots", e.Slots, (&settings{others: 1}).checkKind(store.Guarantees))
 		need("extend", e.Extend, checkExtend(store.Guarantees))
 		need("copy_records", !e.CopyRecords.IsZero(), checkRecords(store.Guarantees))
 	}
+	if _, err := g.defaults(c); err != nil { // every call would repeat it
+		return append(faults, err)
+	}
+	locks, leading := g.calls(e, c)
 	for i, s := range locks {
-		key := "ttls"
-		if i == 0 {
-			key = "url"
-		}
 		if err := s.check(&c.Traits); err != nil {
-			need(key, true, err)
+			need("ttls", true, err)
 		} else if e.Leader {
-			need("leader", true, leading[i].check(&c.Traits))
+			need("leader, which adds a Grace to each TTL", true, leading[i].check(&c.Traits))
 		}
 	}
 	return faults
@@ -106,17 +108,24 @@ func checkExtend(g Guarantees) error {
 	return unsupported(g, "cannot change the TTL of a held lock")
 }
 
+// defaults returns what New would make of g's options on c.
+func (g *entryGroup) defaults(c *capabilities) (*setup, error) {
+	l := &locker{traits: c.Traits}
+	return &l.setup, l.configure(g.allOpts)
+}
+
 // calls returns the settings of e's locks: the Locker's defaults, and those with each of e's TTLs.
 // If e has a leader, leading has its settings for each of them.
 func (g *entryGroup) calls(e *entryConfig, c *capabilities) (locks, leading []settings) {
-	s := g.defaults.settings
-	if s.ttl == 0 {
-		s.ttl = min(max(DefaultTTL, c.MinTTL), c.MaxTTL)
-	}
+	defaults, _ := g.defaults(c)
+	s := defaults.settings
 	for _, s.ttl = range slices.Concat([]time.Duration{s.ttl}, e.ttls) {
 		locks = append(locks, s)
 		if e.Leader {
-			leading = append(leading, asLeader(s, c.Guarantees))
+			leader := s
+			leader.graceIfExpiring = leaderGrace
+			leader.resolve(&c.Traits)
+			leading = append(leading, leader)
 		}
 	}
 	return locks, leading

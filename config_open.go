@@ -49,9 +49,8 @@ type entryGroup struct {
 	url, second string
 	opts        []SetupOption
 	entries     []*entryConfig
-	names       []string // of the entries
-	defaults    setup    // as the URLs and opts give them; the TTL may be 0
-	scheme      string   // of url
+	names       []string      // of the entries
+	allOpts     []SetupOption // those of the URLs, and opts
 }
 
 // parse groups the entries, and finds the mistakes that can be found without a connection.
@@ -79,23 +78,16 @@ func (c Config) parse(opts []SetupOption) ([]*entryGroup, error) {
 	return groups, errors.Join(errs...)
 }
 
-func (g *entryGroup) parseURLs() error {
-	urls := []string{g.url}
-	if g.second != "" {
-		if err := checkBoth(g.url, g.second, g.opts); err != nil {
-			return err
-		}
-		urls = []string{g.second, g.url}
+func (g *entryGroup) parseURLs() (err error) {
+	if g.second == "" {
+		_, _, g.allOpts, err = parseOpen(g.url, g.opts)
+		return err
 	}
-	for _, url := range urls {
-		u, _, opts, err := parseOpen(url, g.opts)
-		if err != nil {
-			return err
-		}
-		g.scheme = u.Scheme
-		_ = g.defaults.apply(opts) // parseOpen has checked them
+	m, err := parseMove(g.url, g.second, g.opts)
+	if err == nil {
+		g.allOpts = m.opts
 	}
-	return nil
+	return err
 }
 
 func (g *entryGroup) checkStartIfDown() error {
@@ -119,7 +111,11 @@ func (g *entryGroup) open(ctx context.Context) (Locker, error) {
 	if err := g.checkNeedsOffline(); err != nil {
 		return nil, err
 	}
-	return openOrRetry(ctx, g.scheme, g.opts, g.connect)
+	l, err := openOrRetry(ctx, g.assumedBackend(), g.allOpts, g.connect)
+	if err != nil && !errors.As(err, new(*namedError)) {
+		err = entryError(err, g.names...)
+	}
+	return l, err
 }
 
 // connect makes one attempt to open the stores, and checks them.

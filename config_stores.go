@@ -49,22 +49,45 @@ func (k knownStore) capabilities() capabilities {
 	}}}
 }
 
+// assume returns the capabilities of url's store. If it is not known, Backend is the scheme.
+func assume(url string) (c capabilities, known bool) {
+	u, _, err := driver.Find(url)
+	if err != nil {
+		return c, false
+	}
+	i := slices.IndexFunc(knownStores, func(k knownStore) bool { return slices.Contains(strings.Fields(k.schemes), u.Scheme) })
+	if i < 0 {
+		c.Backend = u.Scheme
+		return c, false
+	}
+	c = knownStores[i].capabilities()
+	if c.Backend == "redlock" {
+		c.MaxTTL = u.Duration("max_ttl", c.MaxTTL)
+	}
+	if c.Fencing == FencingVolatile && !u.Has("fencing") {
+		c.Fencing = FencingNone
+	}
+	return c, true
+}
+
 // assumedStores returns the capabilities of those of g's stores that are known.
 func (g *entryGroup) assumedStores() (stores []capabilities) {
 	for _, url := range []string{g.url, g.second} {
-		u, _, err := driver.Find(url)
-		for _, k := range knownStores {
-			if err != nil || !slices.Contains(strings.Fields(k.schemes), u.Scheme) {
-				continue
-			}
-			c := k.capabilities()
-			if c.Backend == "redlock" {
-				c.MaxTTL = u.Duration("max_ttl", c.MaxTTL)
-			}
+		if c, known := assume(url); known {
 			stores = append(stores, c)
 		}
 	}
 	return stores
+}
+
+// assumedBackend returns the Guarantees.Backend that g's Locker will have.
+func (g *entryGroup) assumedBackend() string {
+	first, _ := assume(g.url)
+	if g.second == "" {
+		return first.Backend
+	}
+	second, _ := assume(g.second)
+	return first.Backend + "+" + second.Backend
 }
 
 // checkNeedsOffline refuses the needs that g's stores cannot meet, whatever their servers' settings.
@@ -93,7 +116,7 @@ func (g *entryGroup) adviseOnDefaults(err error) error {
 		return nil
 	}
 	for _, c := range g.assumedStores() {
-		if g.unmetNeeds(new(entryConfig), &c) != nil {
+		if _, refusal := g.defaults(&c); errors.Is(refusal, ErrInvalid) {
 			return g.advise(&c, g.entries...)
 		}
 	}
@@ -123,7 +146,7 @@ func (g *entryGroup) advise(current *capabilities, entries ...*entryConfig) erro
 // suggest reports whether c meets all needs of the entries, and with which URL.
 func (g *entryGroup) suggest(c capabilities, current *capabilities, entries []*entryConfig) (url string, ok bool) {
 	level := FencingNone
-	if g.defaults.fenced || g.defaults.tokenBase > 0 {
+	if defaults, _ := g.defaults(&c); defaults.fenced || defaults.tokenBase > 0 {
 		level = FencingVolatile
 	}
 	for _, e := range entries {
@@ -150,7 +173,7 @@ func (g *entryGroup) suggest(c capabilities, current *capabilities, entries []*e
 		return "", false
 	}
 	unmet := slices.ContainsFunc(entries, func(e *entryConfig) bool { return g.unmetNeeds(e, &c) != nil })
-	return url, !unmet && c.Fencing >= level && g.checkDistinctTTLs(&c, entries) == nil
+	return url, !unmet && g.checkDistinctTTLs(&c, entries) == nil
 }
 
 // longestTTL includes the Grace.

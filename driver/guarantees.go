@@ -7,6 +7,7 @@ import (
 )
 
 // Guarantees is what a Locker promises. It is comparable, and does not change after New.
+// A Locker that started while its store was down has only Backend set until the store is open.
 type Guarantees struct {
 	Backend  string        // the backend's name, as in error texts: "redis", "etcd", …
 	Fencing  Fencing       // how far its tokens can be trusted, when asked for with WithToken

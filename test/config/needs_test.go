@@ -169,6 +169,7 @@ func TestOpen_StoreIsDown_RefusesWhatNoServerCouldDo(t *testing.T) {
 		refusal string
 	}{
 		{"postgresql://app@%s/shop", config.Entry{Records: true}, "postgres+table://"},
+		{"redis://%s?token_base=5", config.Entry{}, "redis://?fencing=counter"},
 		{"zk://%s", config.Entry{Tickets: true}, "tickets"},
 		{"etcd://%s", config.Entry{TTLs: config.List{"3s, 4s, 5s, 6s"}}, "4 different TTLs"},
 		{"etcd://%s?ttl=2500ms", config.Entry{}, "use 2s or 3s"},
