@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"fmt"
 	"time"
 
@@ -46,19 +47,49 @@ func (c sqlConn) Scan(ctx context.Context, dest any, query string, args ...any) 
 	return cmp.Or(rows.Scan(dest), rows.Close())
 }
 
+var _ fencing.MySQLConn = sqlConn{}
+
+// InProgress offers the transaction a statement of no database. It refuses that without using
+// its connection, and with ErrTxDone if it has ended.
+func (c sqlConn) InProgress() bool {
+	tx, ok := c.conn.(interface {
+		StmtContext(ctx context.Context, stmt *sql.Stmt) *sql.Stmt
+	})
+	return ok && !errors.Is(tx.StmtContext(context.Background(), new(sql.Stmt)).Close(), sql.ErrTxDone)
+}
+
+func (c sqlConn) Wrapped() bool {
+	_, plain := c.conn.(*sql.Tx)
+	return !plain
+}
+
 // configure applies the settings that belong to a connection and not to a transaction. It
 // returns the statement that undoes them, if one is needed.
-func (d SQL) configure(ctx context.Context, conn sqlConn) (reset string, err error) {
+func (d SQL) configure(ctx context.Context, conn sqlConn, mode fencing.Mode) (reset string, err error) {
 	switch d.table.Dialect {
 	case &fencing.SQLite: // the start of a transaction may wait too
 		return "", fencing.SetBusyTimeout(ctx, conn)
 	case &fencing.MySQL:
-		if limit := d.table.IdleSeconds(ctx); limit > 0 {
+		limit := d.table.IdleSeconds(ctx)
+		if limit > 0 && mode == fencing.Shared {
+			return mysqlRestore, conn.Exec(ctx, fmt.Sprintf(mysqlSaveAndLimit, limit))
+		}
+		if limit > 0 {
 			return limitMySQL(ctx, conn, limit)
 		}
 	}
 	return "", nil
 }
+
+// These do what limitMySQL does, in one round trip less. Write does without them, because a
+// proxy may stop sharing a connection that has user variables.
+const (
+	mysqlSaveAndLimit = `SET @interlock_idle = @@SESSION.wait_timeout, @interlock_read = @@SESSION.net_read_timeout, @interlock_write = @@SESSION.net_write_timeout,
+		SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, %[1]d) AS UNSIGNED),
+		SESSION net_read_timeout = CAST(LEAST(@@SESSION.net_read_timeout, %[1]d) AS UNSIGNED),
+		SESSION net_write_timeout = CAST(LEAST(@@SESSION.net_write_timeout, %[1]d) AS UNSIGNED)`
+	mysqlRestore = `SET SESSION wait_timeout = @interlock_idle, net_read_timeout = @interlock_read, net_write_timeout = @interlock_write`
+)
 
 // limitMySQL limits how long the server waits for the client: between statements, and within
 // one while it reads or writes. It returns the statement that undoes that.

@@ -16,7 +16,8 @@
 //
 // The error is [ErrStale] if there has been a later holder. After [ErrUnconfirmed], check
 // the data before you retry. An equal token passes, so a holder can write several times. If
-// it writes from two transactions at once, one waits for the other.
+// it writes from two transactions at once, one waits for the other, unless both use
+// [SQL.WriteShared].
 //
 // Every writer must use the fence, and must raise the token before it reads. Otherwise the
 // old holder's write can be accepted after the new holder has read, and the new holder then
@@ -112,7 +113,8 @@ func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 // lengthens the database's own. With 0 or less none is set.
 //
 // The default is the TTL of the lock that ctx comes from, or [lock.DefaultTTL]. On MySQL only
-// Write and Raise set the limit, which there also applies within a statement. SQLite has none.
+// Write, WriteShared and Raise set the limit, which there also applies within a statement.
+// SQLite has none.
 //
 // Postgres cannot limit a pause within a statement, such as COPY. Unless the limit is 0, a
 // writer with a greater token ends such a transaction instead: see
@@ -166,13 +168,17 @@ func (d SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token lock.
 //
 //	err := fence.Postgres.CheckTx(ctx, tx.Statement.ConnPool.(fence.Tx), "sku:42", token)
 func (d SQL) CheckTx(ctx context.Context, tx Tx, resource string, token lock.Token) error {
+	return d.check(ctx, tx, fencing.Exclusive, resource, token)
+}
+
+func (d SQL) check(ctx context.Context, tx Tx, mode fencing.Mode, resource string, token lock.Token) error {
 	if err := Presentable(resource, token); err != nil {
 		return err
 	}
 	if tx == nil || tx == (*sql.Tx)(nil) {
 		return fmt.Errorf("fence %q: %w: nil transaction", resource, lock.ErrInvalid)
 	}
-	highest, err := d.table.Raise(ctx, sqlConn{tx}, resource, token)
+	highest, err := d.table.Check(ctx, sqlConn{tx}, mode, resource, token)
 	if highest > token {
 		return &StaleError{resource, token, highest}
 	}
@@ -187,18 +193,35 @@ func (d SQL) CheckTx(ctx context.Context, tx Tx, resource string, token lock.Tok
 //
 // The database ends the transaction if write sends no statement for as long as the lock's
 // TTL: see [SQL.IdleTimeout].
+//
+// Calls for one resource run one at a time. So write must not begin another fenced transaction
+// for the resource, which returns [lock.ErrInvalid], or wait for a goroutine that does.
 func (d SQL) Write(ctx context.Context, db *sql.DB, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
-	if err := Presentable(resource, token); err != nil {
+	leave, err := d.enter(db, resource, token, write)
+	if err != nil {
 		return err
 	}
-	if db == nil || write == nil {
-		return fmt.Errorf("fence %q: %w: nil database or function", resource, lock.ErrInvalid)
+	defer leave()
+	return d.transact(ctx, db, fencing.Exclusive, resource, token, write)
+}
+
+// enter refuses invalid arguments and nested calls.
+func (d SQL) enter(db *sql.DB, resource string, token lock.Token, write func(tx *sql.Tx) error) (leave func(), err error) {
+	if err := Presentable(resource, token); err != nil {
+		return nil, err
 	}
+	if db == nil || write == nil {
+		return nil, fmt.Errorf("fence %q: %w: nil database or function", resource, lock.ErrInvalid)
+	}
+	return d.table.Enter(db, resource, token)
+}
+
+func (d SQL) transact(ctx context.Context, db *sql.DB, mode fencing.Mode, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
-	reset, err := d.configure(ctx, sqlConn{conn})
+	reset, err := d.configure(ctx, sqlConn{conn}, mode)
 	defer release(ctx, conn, reset)
 	if err != nil {
 		return fmt.Errorf("fence %q: %w", resource, err)
@@ -210,7 +233,7 @@ func (d SQL) Write(ctx context.Context, db *sql.DB, resource string, token lock.
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
 	defer tx.Rollback() //nolint:errcheck // no error after Commit
-	if err := d.Check(ctx, tx, resource, token); err != nil {
+	if err := d.check(ctx, tx, mode, resource, token); err != nil {
 		return err
 	}
 	if err := write(tx); err != nil {

@@ -54,13 +54,17 @@ func Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) er
 
 // Check is [Check] with f's settings.
 func (f Fence) Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) error {
+	return f.check(ctx, tx, fencing.Exclusive, resource, token)
+}
+
+func (f Fence) check(ctx context.Context, tx pgx.Tx, mode fencing.Mode, resource string, token lock.Token) error {
 	if err := fence.Presentable(resource, token); err != nil {
 		return err
 	}
 	if tx == nil {
 		return fmt.Errorf("fence %q: %w: nil transaction", resource, lock.ErrInvalid)
 	}
-	highest, err := f.table().Raise(ctx, txConn{tx}, resource, token)
+	highest, err := f.table().Check(ctx, txConn{tx}, mode, resource, token)
 	if highest > token {
 		return &fence.StaleError{Resource: resource, Presented: token, Highest: highest}
 	}
@@ -80,12 +84,29 @@ func Write(ctx context.Context, db Beginner, resource string, token lock.Token, 
 
 // Write is [Write] with f's settings.
 func (f Fence) Write(ctx context.Context, db Beginner, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
-	if err := fence.Presentable(resource, token); err != nil {
+	leave, err := f.enter(db, resource, token, write)
+	if err != nil {
 		return err
 	}
-	if db == nil || write == nil {
-		return fmt.Errorf("fence %q: %w: nil database or function", resource, lock.ErrInvalid)
+	defer leave()
+	return f.transact(ctx, db, fencing.Exclusive, resource, token, write)
+}
+
+// enter refuses invalid arguments and nested calls.
+func (f Fence) enter(db Beginner, resource string, token lock.Token, write func(tx pgx.Tx) error) (leave func(), err error) {
+	if err := fence.Presentable(resource, token); err != nil {
+		return nil, err
 	}
+	if db == nil || write == nil {
+		return nil, fmt.Errorf("fence %q: %w: nil database or function", resource, lock.ErrInvalid)
+	}
+	if _, ok := db.(pgx.Tx); ok { // a savepoint does not wait for its own transaction
+		return func() {}, nil
+	}
+	return f.table().Enter(db, resource, token)
+}
+
+func (f Fence) transact(ctx context.Context, db Beginner, mode fencing.Mode, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
 	tx, err := db.Begin(ctx)
 	if err != nil {
 		return fmt.Errorf("fence %q: %w", resource, err)
@@ -93,7 +114,7 @@ func (f Fence) Write(ctx context.Context, db Beginner, resource string, token lo
 	lasting, cancel := fencing.Outlast(ctx)
 	defer cancel()
 	defer tx.Rollback(lasting) //nolint:errcheck // no error after Commit
-	if err := f.Check(ctx, tx, resource, token); err != nil {
+	if err := f.check(ctx, tx, mode, resource, token); err != nil {
 		return err
 	}
 	if err := write(tx); err != nil {

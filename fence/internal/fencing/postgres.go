@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/interlock-go/lock"
@@ -33,9 +35,11 @@ SELECT json_build_object(
 	'idle', CASE WHEN $1::int > 0 AND current_setting('idle_in_transaction_session_timeout')::interval
 			NOT BETWEEN interval '1 ms' AND $1::int * interval '1 s'
 		THEN set_config('idle_in_transaction_session_timeout', $1::int || 's', true) END,
-	'count', CASE WHEN $1::int > 0 AND has_function_privilege('pg_try_advisory_xact_lock(bigint)', 'EXECUTE')
+	'count', CASE WHEN has_function_privilege('pg_try_advisory_xact_lock(bigint)', 'EXECUTE')
 			AND EXISTS (SELECT FROM pg_catalog.pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
 		THEN set_config('interlock.fence_count', (coalesce(nullif(current_setting('interlock.fence_count', true), ''), '0')::int + 1)::text, true)::int END,
+	'mayQueue', has_table_privilege('pg_catalog.pg_locks', 'SELECT'),
+	'shared', current_setting('interlock.fence_shared', true),
 	'role', quote_ident(current_user),
 	'tables', (
 		SELECT json_agg(json_build_object('schema', quote_ident(f.nspname), 'name', quote_ident(f.relname),
@@ -50,35 +54,62 @@ SELECT json_build_object(
 			AND (own.nspname = 'public' OR to_regrole(quote_ident(own.nspname)) IS NOT NULL)
 	))::text`
 
-func (t Table) preparePostgres(ctx context.Context, conn Conn) (names []string, show bool, err error) {
+func (t Table) preparePostgres(ctx context.Context, conn Conn) (names []string, state postgresState, err error) {
 	var reply string
 	if err := conn.Scan(ctx, &reply, postgresPrepare, t.IdleSeconds(ctx), t.unqualified()); err != nil {
-		return nil, false, err
+		return nil, state, err
 	}
 	var found struct {
-		Role   string `json:"role"`
-		Count  int    `json:"count"`
-		Tables []struct {
+		Role     string `json:"role"`
+		Count    int    `json:"count"`
+		MayQueue bool   `json:"mayQueue"`
+		Shared   string `json:"shared"`
+		Tables   []struct {
 			Schema string `json:"schema"`
 			Name   string `json:"name"`
 			Usable bool   `json:"usable"`
 		} `json:"tables"`
 	}
 	if err := json.Unmarshal([]byte(reply), &found); err != nil {
-		return nil, false, fmt.Errorf("list fence tables: %w", err)
+		return nil, state, fmt.Errorf("list fence tables: %w", err)
 	}
-	show = found.Count > 0 && found.Count <= maxShown
+	advisory := found.Count > 0 && found.Count <= maxShown
+	state = postgresState{show: advisory && t.IdleSeconds(ctx) > 0, mayShare: advisory && found.MayQueue, sharedKeys: strings.Fields(found.Shared)}
 	if len(found.Tables) == 0 {
-		return []string{t.Name}, show, nil
+		return []string{t.Name}, state, nil
 	}
 	names = make([]string, len(found.Tables))
 	for i, table := range found.Tables {
 		if names[i] = table.Schema + "." + table.Name; !table.Usable {
-			return nil, false, fmt.Errorf("%w: %s may have newer tokens, but is not owned by role %s; "+
+			return nil, state, fmt.Errorf("%w: %s may have newer tokens, but is not owned by role %s; "+
 				`choose one table with Table("schema.name"), or keep a single one in schema public (see docs/fencing.md)`, lock.ErrRefused, names[i], found.Role)
 		}
 	}
-	return names, show, nil
+	return names, state, nil
+}
+
+// postgresState says which advisory locks a transaction has, and which it may take.
+type postgresState struct {
+	show       bool     // it shows its token to waiters
+	mayShare   bool     // it can queue behind a successor; if not, it runs alone
+	sharedKeys []string // of its earlier Shared checks
+}
+
+// check locks the resource's row and returns its token.
+func (s postgresState) check(ctx context.Context, tx Conn, mode Mode, table, resource string, token lock.Token) (int64, error) {
+	row := newPostgresRow(table, resource, int64(token), s.show)
+	sharing := slices.Contains(s.sharedKeys, strconv.FormatInt(row.key, 10))
+	switch {
+	case sharing && mode == Exclusive:
+		return 0, errUpgrade
+	case sharing:
+		return row.shareRow(ctx, tx)
+	case mode == Shared && s.mayShare:
+		return row.share(ctx, tx)
+	case s.show:
+		return row.raiseShown(ctx, tx)
+	}
+	return Postgres.For(table).raise(ctx, tx, row.resource, row.token)
 }
 
 // unqualified returns the table's name as the catalog spells it, or "" if it has a schema.

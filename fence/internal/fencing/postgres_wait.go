@@ -2,11 +2,13 @@ package fencing
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"database/sql"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 )
 
@@ -21,10 +23,23 @@ import (
 const maxShown = 16
 
 // postgresTryRaise is Postgres.Raise that also returns no row if another transaction has the
-// key, $3.
+// key, $3. $4 is the goroutine's key.
 const postgresTryRaise = `INSERT INTO {table} (resource, token) SELECT $1::bytea, $2::bigint
-	WHERE CASE WHEN pg_try_advisory_xact_lock_shared($3::bigint # $2::bigint) IS NOT NULL THEN pg_try_advisory_xact_lock($3::bigint) END
+	WHERE CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared($3::bigint # $2::bigint), pg_try_advisory_xact_lock($4::bigint)) = 0
+		THEN pg_try_advisory_xact_lock($3::bigint) END
 	ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING token`
+
+// postgresWaitForOuter begins each wait. A transaction also locks a key for its goroutine, resource
+// and token, args[3]. If another keeps that key for args[4] milliseconds, the call is nested.
+const postgresWaitForOuter = `BEGIN
+	PERFORM set_config('lock_timeout', args[4]::text, true);
+	PERFORM pg_advisory_xact_lock(args[3]);
+	PERFORM set_config('lock_timeout', own, true);
+EXCEPTION WHEN lock_not_available THEN
+	RAISE '` + nestedMessage + `';
+END;`
+
+const nestedMessage = "interlock: nested fenced transaction"
 
 // postgresWait waits for the key. A DO block takes no arguments, so the key and the token are
 // in a setting. Each wait is long enough for the server to detect a deadlock, and the caller's
@@ -33,7 +48,7 @@ const postgresWait = `DO $$ DECLARE
 	args bigint[] := current_setting('interlock.fence_wait');
 	own text := current_setting('lock_timeout');
 	deadline timestamptz := clock_timestamp() + nullif(own::interval, '0');
-BEGIN LOOP
+BEGIN ` + postgresWaitForOuter + ` LOOP
 	BEGIN
 		PERFORM set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch FROM
 			least(current_setting('deadlock_timeout')::interval + '1 s', deadline - clock_timestamp()))))::bigint::text, true);
@@ -57,19 +72,59 @@ BEGIN LOOP
 	END;
 END LOOP; END $$`
 
+// postgresRow is a token's row with its advisory keys.
+type postgresRow struct {
+	table        string
+	resource     []byte
+	token        int64
+	shown        int64 // the token, or 0 if the transaction neither ends others nor may be ended
+	key          int64
+	goroutineKey int64
+}
+
+// processID tells this process's goroutines from those of others.
+var processID = rand.Text()
+
+func newPostgresRow(table, resource string, token int64, show bool) postgresRow {
+	r := postgresRow{table: table, resource: []byte(resource), token: token, key: advisoryKey("interlock fence " + table + " " + resource)}
+	// The sign bit keeps postgresWait from taking this key for a token.
+	r.goroutineKey = r.key ^ (advisoryKey(fmt.Sprintln(processID, goroutineID(), token)) | math.MinInt64)
+	if show {
+		r.shown = token
+	}
+	return r
+}
+
+func advisoryKey(text string) int64 {
+	sum := sha256.Sum256([]byte(text))
+	return int64(binary.BigEndian.Uint64(sum[:]))
+}
+
 // raiseShown is Statements.raise for Postgres with the advisory locks.
-func raiseShown(ctx context.Context, tx Conn, table string, resource []byte, token int64) (highest int64, err error) {
-	sum := sha256.Sum256(append([]byte("interlock fence "+table+" "), resource...))
-	key := int64(binary.BigEndian.Uint64(sum[:]))
-	err = tx.Scan(ctx, &highest, strings.ReplaceAll(postgresTryRaise, "{table}", table), resource, token, key)
+func (r postgresRow) raiseShown(ctx context.Context, tx Conn) (highest int64, err error) {
+	err = tx.Scan(ctx, &highest, strings.ReplaceAll(postgresTryRaise, "{table}", r.table), r.resource, r.token, r.key, r.goroutineKey)
 	if !errors.Is(err, sql.ErrNoRows) {
 		return highest, err
 	}
-	if err := tx.Exec(ctx, "SELECT set_config('interlock.fence_wait', $1, true)", fmt.Sprintf("{%d,%d}", key, token)); err != nil {
+	return r.waitAndRaise(ctx, tx)
+}
+
+func (r postgresRow) waitAndRaise(ctx context.Context, tx Conn) (int64, error) {
+	if err := r.wait(ctx, tx, postgresWait); err != nil {
 		return 0, err
 	}
-	if err := tx.Exec(ctx, postgresWait); err != nil {
-		return 0, err
+	return Postgres.For(r.table).raise(ctx, tx, r.resource, r.token)
+}
+
+// wait runs postgresWait or postgresWaitShared.
+func (r postgresRow) wait(ctx context.Context, tx Conn, block string) error {
+	args := fmt.Sprintf("{%d,%d,%d,%d}", r.key, r.shown, r.goroutineKey, nestedTimeout.Milliseconds())
+	if err := tx.Exec(ctx, "SELECT set_config('interlock.fence_wait', $1, true)", args); err != nil {
+		return err
 	}
-	return Postgres.For(table).raise(ctx, tx, resource, token)
+	err := tx.Exec(ctx, block)
+	if err != nil && strings.Contains(err.Error(), nestedMessage) {
+		return errNested
+	}
+	return err
 }

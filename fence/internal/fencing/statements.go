@@ -7,20 +7,23 @@ type Statements struct {
 	Schema string // makes the table if there is none
 	Usable string // fails if the table does not exist, or may not be read
 
-	// Raise writes a token unless the table has a greater one. If Returns is set, it
+	// Raise writes a token unless the table has a greater one. Except on MySQL, it
 	// returns a row when it has written. Its arguments are the resource and the token.
-	Raise   string
-	Returns bool
+	Raise string
 
 	// Highest reads the token. If the database can, it also locks the row until the
-	// transaction ends. Its argument is the resource.
+	// transaction ends. Its argument is the resource. On MySQL, mysqlSession follows the token.
 	Highest string
+
+	// Share is Highest with a shared lock. SQLite has none.
+	Share string
 }
 
 // For returns the statements with the table's name filled in.
 func (s Statements) For(table string) Statements {
 	at := strings.NewReplacer("{table}", table)
 	s.Schema, s.Raise, s.Highest = at.Replace(s.Schema), at.Replace(s.Raise), at.Replace(s.Highest)
+	s.Share = at.Replace(s.Share)
 	s.Usable = at.Replace(`SELECT resource, token FROM {table} WHERE 1 = 0`)
 	return s
 }
@@ -32,19 +35,19 @@ var (
 		Schema: `CREATE TABLE IF NOT EXISTS {table} (resource bytea PRIMARY KEY, token bigint NOT NULL)`,
 		Raise: `INSERT INTO {table} (resource, token) VALUES ($1, $2) ON CONFLICT (resource) DO UPDATE
 			SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING token`,
-		Returns: true,
 		Highest: `SELECT token FROM {table} WHERE resource = $1 FOR UPDATE`,
+		Share:   `SELECT token FROM {table} WHERE resource = $1 FOR SHARE`,
 	}
 	SQLite = Statements{
 		Schema: `CREATE TABLE IF NOT EXISTS {table} (resource BLOB PRIMARY KEY, token INTEGER NOT NULL) WITHOUT ROWID`,
 		Raise: `INSERT INTO {table} (resource, token) VALUES (?, ?) ON CONFLICT (resource) DO UPDATE
 			SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING token`,
-		Returns: true,
 		Highest: `SELECT token FROM {table} WHERE resource = ?`,
 	}
 	MySQL = Statements{
 		Schema:  `CREATE TABLE IF NOT EXISTS {table} (resource VARBINARY(512) PRIMARY KEY, token BIGINT NOT NULL) ENGINE=InnoDB`,
 		Raise:   `INSERT INTO {table} (resource, token) VALUES (?, ?) ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))`,
-		Highest: `SELECT token FROM {table} WHERE resource = ? FOR UPDATE`,
+		Highest: `SELECT CONCAT_WS(' ', token, ` + mysqlSession + `) FROM {table} WHERE resource = ? FOR UPDATE`,
+		Share:   `SELECT CONCAT_WS(' ', token, ` + mysqlSession + `) FROM {table} WHERE resource = ? LOCK IN SHARE MODE`,
 	}
 )

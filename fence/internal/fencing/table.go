@@ -84,23 +84,29 @@ func (t Table) Migrate(ctx context.Context, conn Conn) error {
 	return nil
 }
 
-// Raise raises a resource's token in the transaction tx. It returns that token, or a greater
+// Check locks a resource's token in the transaction tx. It returns the given token, or a greater
 // one that the database has seen.
-func (t Table) Raise(ctx context.Context, tx Conn, resource string, token lock.Token) (lock.Token, error) {
-	tables, show, err := t.prepare(ctx, tx)
+func (t Table) Check(ctx context.Context, tx Conn, mode Mode, resource string, token lock.Token) (lock.Token, error) {
+	tables, state, err := t.prepare(ctx, tx)
 	if err != nil {
 		return 0, fmt.Errorf("fence %q: %w", resource, err)
 	}
 	highest := token
 	for _, table := range tables {
 		var seen int64
-		if show {
-			seen, err = raiseShown(ctx, tx, table, []byte(resource), int64(token))
-		} else {
+		switch t.Dialect {
+		case &Postgres:
+			seen, err = state.check(ctx, tx, mode, table, resource, token)
+		case &MySQL:
+			seen, err = checkMySQL(ctx, tx.(MySQLConn), mode, table, resource, token)
+		default:
 			seen, err = t.Dialect.For(table).raise(ctx, tx, []byte(resource), int64(token))
 		}
 		if err != nil {
 			return 0, fmt.Errorf("fence %q: %w", resource, t.explain(err))
+		}
+		if seen < int64(token) && mode == Shared {
+			return highest, fmt.Errorf("fence %q: %w", resource, errNotRaised)
 		}
 		if seen < int64(token) { // MySQL clips a value that does not fit its column
 			return 0, fmt.Errorf("fence %q: %s stored token %d as %d; the column must be a 64-bit integer", resource, table, token, seen)
@@ -111,27 +117,23 @@ func (t Table) Raise(ctx context.Context, tx Conn, resource string, token lock.T
 }
 
 func (s Statements) raise(ctx context.Context, tx Conn, resource []byte, token int64) (highest int64, err error) {
-	if s.Returns {
-		if err := tx.Scan(ctx, &highest, s.Raise, resource, token); !errors.Is(err, sql.ErrNoRows) {
-			return highest, err
-		}
-	} else if err := tx.Exec(ctx, s.Raise, resource, token); err != nil {
-		return 0, err
+	if err := tx.Scan(ctx, &highest, s.Raise, resource, token); !errors.Is(err, sql.ErrNoRows) {
+		return highest, err
 	}
 	err = tx.Scan(ctx, &highest, s.Highest, resource)
 	return highest, err
 }
 
 // prepare applies the settings that a fenced transaction needs, and returns the tables that
-// have its tokens: at least one. show says whether to use raiseShown.
-func (t Table) prepare(ctx context.Context, conn Conn) (tables []string, show bool, err error) {
+// have its tokens: at least one.
+func (t Table) prepare(ctx context.Context, conn Conn) (tables []string, state postgresState, err error) {
 	switch t.Dialect {
 	case &Postgres:
 		return t.preparePostgres(ctx, conn)
 	case &SQLite:
-		return []string{t.Name}, false, SetBusyTimeout(ctx, conn)
+		return []string{t.Name}, state, SetBusyTimeout(ctx, conn)
 	}
-	return []string{t.Name}, false, nil
+	return []string{t.Name}, state, nil
 }
 
 // SetBusyTimeout makes a connection to SQLite wait up to 5 s while another writes, unless it
