@@ -62,6 +62,9 @@ func newBreak(code *int) *cobra.Command {
 					fmt.Fprintf(cmd.ErrOrStderr(), "%s is not held\n", plainText(args[0]))
 					return exitFree, nil
 				}
+				if o.second != "" {
+					return o.breakBoth(ctx, cmd, l, args[0], yes)
+				}
 				if l, err = o.connect(ctx, noWarnings); err != nil {
 					return 0, err
 				}
@@ -77,30 +80,43 @@ func newBreak(code *int) *cobra.Command {
 }
 
 func (o *inspectFlags) breakLock(ctx context.Context, cmd *cobra.Command, l lock.Locker, name string, yes bool) (int, error) {
+	holders, err := o.confirm(ctx, cmd, l, name, yes)
+	if len(holders) == 0 {
+		return exitFree, err
+	}
+	return revoke(ctx, cmd.ErrOrStderr(), l, name, holders)
+}
+
+// confirm shows the lock's holders, and returns them if the user wants them to lose it.
+func (o *inspectFlags) confirm(ctx context.Context, cmd *cobra.Command, l lock.Locker, name string, yes bool) ([]lock.Entry, error) {
 	all, err := inspect(ctx, l, name)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	out := cmd.ErrOrStderr() // messages for people; the table of holders goes to standard output
 	if len(all) == 0 || all[0].Waits {
 		fmt.Fprintf(out, "%s is not held\n", plainText(name))
-		return exitFree, nil
+		return nil, nil
 	}
 	if err := o.show(cmd.OutOrStdout(), all); err != nil {
-		return 0, err
+		return nil, err
 	}
-	var holders []lock.Entry
-	for _, e := range all {
-		if !e.Waits {
-			holders = append(holders, e)
-		}
-	}
+	holders := holdersIn(all)
 	if !yes {
 		fmt.Fprintf(out, "Revoke the lock held by %s? [y/N] ", ownersOf(holders))
 		if said, err := answer(ctx); err != nil || !said {
-			return exitFree, err
+			return nil, err
 		}
 	}
+	return holders, nil
+}
+
+func holdersIn(all []lock.Entry) []lock.Entry {
+	return slices.DeleteFunc(slices.Clone(all), func(e lock.Entry) bool { return e.Waits })
+}
+
+// revoke takes the lock from the holders, and returns the exit code.
+func revoke(ctx context.Context, out io.Writer, l lock.Locker, name string, holders []lock.Entry) (int, error) {
 	var told []lock.Entry
 	for _, h := range holders {
 		err := lock.Break(ctx, l, h)
@@ -114,7 +130,7 @@ func (o *inspectFlags) breakLock(ctx context.Context, cmd *cobra.Command, l lock
 	}
 	if len(told) == 0 {
 		fmt.Fprintln(out, "nothing to revoke")
-		if all, err = inspect(ctx, l, name); len(all) == 0 || all[0].Waits {
+		if all, err := inspect(ctx, l, name); len(all) == 0 || all[0].Waits {
 			return exitFree, err
 		}
 		return exitHeld, nil

@@ -31,8 +31,10 @@ the exit code.
 
 With --second-url or LOCK_SECOND_URL, doctor checks a move: each store, whether they work
 together, what each lacks compared with the other, and the token base. To see the tokens,
-it briefly takes the lock "interlock-doctor" on each store. Arguments are then the names
-of jobs, whose records must be on both stores. Doctor never copies them.
+it briefly takes the lock "interlock-doctor" on each store, which may create a table or
+prefix as any program's first lock would. Arguments are then the names of jobs, whose
+records must be on both stores. Doctor never copies them. Lines marked "-" do not affect
+the exit code.
 
 Exit codes:
 
@@ -96,7 +98,7 @@ func doctorArgs(cmd *cobra.Command, s *stores, flagURLs, args []string) (urls, j
 	case asksForMove:
 		return nil, nil, misuse{cmd, errors.New("a move has one URL beside the second")}
 	default:
-		newReporter(false, false).warn("second-url", "checking only the stores that are listed; to check the move to LOCK_SECOND_URL, list none")
+		newReporter(false, false).warn("second-url", "checking only the stores that are listed; to check the move that LOCK_SECOND_URL stands for, list none")
 		return urls, nil, nil
 	}
 	if err := s.resolve(cmd); err != nil || moving {

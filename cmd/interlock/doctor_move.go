@@ -214,17 +214,17 @@ func printMove(w io.Writer, all []moveFinding, asJSON bool) (err error) {
 		}
 		return err
 	}
-	lines := []string{"the move:\n"}
+	var problems, notes strings.Builder
 	for _, f := range all {
 		switch {
 		case !f.Note:
-			lines = append(lines, findingText(f.Finding))
+			problems.WriteString(findingText(f.Finding))
 		case f.Mend == "":
-			lines = append(lines, "- "+f.What+"\n")
+			fmt.Fprintf(&notes, "- %s\n", f.What)
 		default:
-			lines = append(lines, "- "+f.What+"\n    "+f.Mend+"\n")
+			fmt.Fprintf(&notes, "- %s\n  (%s)\n", f.What, f.Mend)
 		}
 	}
-	_, err = io.WriteString(w, strings.Join(lines, ""))
+	_, err = fmt.Fprintf(w, "the move:\n%s%s", &problems, &notes)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/engine/optional"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -118,11 +119,15 @@ func periodText(t time.Time) string {
 	return t.UTC().Format(time.RFC3339Nano)
 }
 
-// tryLocker never waits for a lock.
+// tryLocker never waits for a job that has the lock.
 type tryLocker struct{ lock.Locker }
 
 func (l tryLocker) Unwrap() lock.Locker { return l.Locker }
 
-func (l tryLocker) Acquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
-	return l.TryAcquire(ctx, name, opts...)
+func (l tryLocker) Acquire(ctx context.Context, name string, opts ...lock.Option) (h *lock.Handle, err error) {
+	err = optional.TryPastCopy(ctx, l, func() (err error) {
+		h, err = l.TryAcquire(ctx, name, opts...)
+		return err
+	})
+	return h, err
 }

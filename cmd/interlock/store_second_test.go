@@ -3,6 +3,7 @@
 package main
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -114,6 +115,29 @@ func TestRun_HoldInSecondURL_AppliesAsInFirst(t *testing.T) {
 	mustScript(t, exitLost, "exceeded --max-hold 100ms", line+"n -- sleep 20", "max_hold=100ms")
 	mustScript(t, exitMisuse, "min_hold", line+"--skip-if-done 1s n -- true", "min_hold=1s")
 	mustScript(t, 0, "", "exec "+line+"--once-per 1h n -- true", "min_hold=1h")
+}
+
+func TestBreak_MinHoldOnBothStores_FreesBoth(t *testing.T) {
+	t.Parallel()
+	url := "redis://" + testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr()
+	const moving = `LOCK_URL=$1/1 LOCK_SECOND_URL=$1/2 exec "$0" `
+	mustScript(t, 0, "", moving+"run --min-hold 1h n -- true", url)
+	mustScript(t, 0, "revoked from", moving+"break -y n", url)
+	mustScript(t, 0, "", moving+"run n -- true", url)
+}
+
+func TestRerun_CopyHasTheLock_Waits(t *testing.T) {
+	t.Parallel()
+	url := fileURL(t)
+	h := take(t, rival(t, url+"?owner=interlock:copy-record"), "n")
+	p := startWith(t, func(c *exec.Cmd) { c.Stderr = c.Stdout }, url, "--once-per=1h", "--rerun", "n", "--", "true")
+	if line := p.line(); !strings.Contains(line, "waiting for n") {
+		t.Fatalf("interlock did not wait: %s", line)
+	}
+	if err := h.Release(expect.Context(t)); err != nil {
+		t.Fatal(err)
+	}
+	p.mustEnd(0)
 }
 
 func TestConfirmedTTL_ZooKeeperInPair_IsShortened(t *testing.T) {

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock"
+)
+
+// storeHolders are the holders of a lock on one store of a move.
+type storeHolders struct {
+	lock.Locker
+
+	holders []lock.Entry
+}
+
+// breakBoth is breakLock during a move. pair shows a holder once, but what MinHold keeps after the
+// holder's end must be revoked on each store.
+func (o *inspectFlags) breakBoth(ctx context.Context, cmd *cobra.Command, pair lock.Locker, name string, yes bool) (int, error) {
+	var each []storeHolders
+	for _, url := range []string{o.url, o.second} {
+		l, err := openStore(ctx, url, noWarnings)
+		if err != nil {
+			return 0, err
+		}
+		defer l.Close()
+		all, err := inspect(ctx, l, name) // before confirm, so that none is later than those shown
+		if err != nil {
+			return 0, err
+		}
+		if isHeld(all) {
+			each = append(each, storeHolders{l, holdersIn(all)})
+		}
+	}
+	if shown, err := o.confirm(ctx, cmd, pair, name, yes); len(shown) == 0 {
+		return exitFree, err
+	}
+	out := cmd.ErrOrStderr()
+	if len(each) == 0 {
+		fmt.Fprintln(out, "nothing to revoke")
+		return exitHeld, nil
+	}
+	code, err := revoke(ctx, out, each[0].Locker, name, each[0].holders)
+	if len(each) == 1 {
+		return code, err
+	}
+	other := each[1]
+	if isMisuse(err) { // this store cannot revoke, but a holder that loses one lock releases both
+		code, err = revoke(ctx, out, other.Locker, name, other.holders)
+		other = each[0]
+	}
+	if err != nil {
+		return 0, err
+	}
+	return other.revokeRest(ctx, out, name, code)
+}
+
+// revokeRest revokes what is left on s, after the other store's revocation ended with code.
+func (s storeHolders) revokeRest(ctx context.Context, out io.Writer, name string, code int) (int, error) {
+	all, gone, err := pollRelease(ctx, s.Locker, name, s.holders, time.Now().Add(time.Second))
+	if gone || err != nil {
+		return code, err
+	}
+	fmt.Fprintf(out, "%s is also held on the other store\n", plainText(name))
+	rest, err := revoke(ctx, out, s.Locker, name, among(all, s.holders))
+	if code == exitHeld || rest == exitFree {
+		return code, err
+	}
+	return rest, err
+}
