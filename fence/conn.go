@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/fence/internal/fencing"
+	"github.com/interlock-go/lock/internal/storekit/sqltx"
 )
 
 // Tx is a [*sql.Tx], or a wrapper of one. Commit and Rollback are never called: they keep
@@ -31,20 +32,20 @@ type sqlConn struct {
 
 func (c sqlConn) Exec(ctx context.Context, statement string, args ...any) error {
 	_, err := c.conn.ExecContext(ctx, statement, args...)
-	return err
+	return sqltx.Explain(ctx, err)
 }
 
 // Scan avoids QueryRowContext, through which a wrapper cannot report its own errors.
 func (c sqlConn) Scan(ctx context.Context, dest any, query string, args ...any) error {
 	rows, err := c.conn.QueryContext(ctx, query, args...)
 	if err != nil {
-		return err
+		return sqltx.Explain(ctx, err)
 	}
 	defer rows.Close() //nolint:errcheck // checked below unless there is an earlier error
 	if !rows.Next() {
-		return cmp.Or(rows.Err(), sql.ErrNoRows)
+		return cmp.Or(sqltx.Explain(ctx, rows.Err()), sql.ErrNoRows)
 	}
-	return cmp.Or(rows.Scan(dest), rows.Close())
+	return sqltx.Explain(ctx, cmp.Or(rows.Scan(dest), rows.Close()))
 }
 
 var _ fencing.MySQLConn = sqlConn{}

@@ -23,8 +23,9 @@
 // old holder's write can be accepted after the new holder has read, and the new holder then
 // overwrites it. To read outside the transaction, call [SQL.Raise] first.
 //
-// For other storage, see the packages pgxfence, redisfence, etcdfence and httpfence. The
-// [guide] covers permissions, restores, and keeping the token in a column of your own.
+// For other storage, see the packages pgxfence, redisfence, etcdfence, httpfence and
+// mongodb/mongofence. The [guide] covers permissions, restores, and keeping the token in a
+// column of your own.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package fence
@@ -38,6 +39,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence/internal/fencing"
+	"github.com/interlock-go/lock/internal/storekit/sqltx"
 )
 
 // ErrStale means that the storage has seen a greater token, so there was a later holder.
@@ -175,7 +177,8 @@ func (d SQL) check(ctx context.Context, tx Tx, mode fencing.Mode, resource strin
 	if err := Presentable(resource, token); err != nil {
 		return err
 	}
-	if tx == nil || tx == (*sql.Tx)(nil) {
+	tx = sqltx.Unwrap(tx)
+	if tx == nil {
 		return fmt.Errorf("fence %q: %w: nil transaction", resource, lock.ErrInvalid)
 	}
 	highest, err := d.table.Check(ctx, sqlConn{tx}, mode, resource, token)

@@ -3,31 +3,20 @@
 package fencing
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
-	"time"
+
+	"github.com/interlock-go/lock/internal/base/fencewrite"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
-// ErrUnconfirmed is fence.ErrUnconfirmed.
-var ErrUnconfirmed = errors.New("write unconfirmed, outcome unknown")
-
-// Outlast returns a Context that ends 5 s after ctx. Send a write with it. If a write ended
-// with the lock, its holder would not learn whether it was carried out.
-func Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
-	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(5*time.Second, cancel) })
-	return own, func() { stop(); cancel() }
-}
-
-// Unconfirmed wraps the error of a write to which no answer came.
-func Unconfirmed(resource string, err error) error {
-	if errors.Is(err, context.Canceled) { // which lock.Do would take for a write that the lock's end prevented
-		return fmt.Errorf("fence %q: %w: %v", resource, ErrUnconfirmed, err)
-	}
-	return fmt.Errorf("fence %q: %w: %w", resource, ErrUnconfirmed, err)
-}
+// Fences in other modules use these too.
+var (
+	ErrUnconfirmed = fencewrite.ErrUnconfirmed
+	Outlast        = fencewrite.Outlast
+	Unconfirmed    = fencewrite.Unconfirmed
+)
 
 // Committed wraps the error of a COMMIT. It is ErrUnconfirmed unless the error says that the
 // database refused the COMMIT, or that it was never sent. Only pgx' errors say so.
@@ -44,12 +33,8 @@ func Committed(resource string, err error) error {
 	}](err); ok && unsent.SafeToRetry() {
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
-	if answer, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err); ok {
+	if state := errclass.SQLState(err); state != "" {
 		// With the others a server or a pooler reports that a connection has ended.
-		state := answer.SQLState()
 		if !strings.HasPrefix(state, "08") && !strings.HasPrefix(state, "57") && state != "40003" {
 			return fmt.Errorf("fence %q: %w", resource, err)
 		}

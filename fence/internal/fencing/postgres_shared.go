@@ -20,10 +20,10 @@ import (
 // CASE fixes the order; the condition with num_nulls is never true, and is there for its effects.
 const postgresTryShare = `SELECT CASE
 	WHEN token <> $2::bigint THEN token::text
-	WHEN num_nulls(pg_try_advisory_xact_lock_shared($3::bigint # nullif($4::bigint, 0)), pg_try_advisory_xact_lock($5::bigint),
-		set_config('interlock.fence_shared', concat(current_setting('interlock.fence_shared', true), ' ', $3::bigint), true)) < 0 THEN NULL
+	WHEN num_nulls(pg_try_advisory_xact_lock_shared(($3)::bigint # nullif(($4)::bigint, 0)), pg_try_advisory_xact_lock(($5)::bigint),
+		set_config('interlock.fence_shared', concat(current_setting('interlock.fence_shared', true), ' ', ($3)::bigint), true)) < 0 THEN NULL
 	WHEN {waiter} THEN '` + rowAwaited + `'
-	WHEN NOT pg_try_advisory_xact_lock_shared($3::bigint) THEN '` + keyBusy + `'
+	WHEN NOT pg_try_advisory_xact_lock_shared(($3)::bigint) THEN '` + keyBusy + `'
 	ELSE coalesce((SELECT token FROM {table} WHERE resource = $1::bytea FOR SHARE), 0)::text
 END FROM {table} WHERE resource = $1::bytea`
 
@@ -37,7 +37,7 @@ const (
 const postgresRowWaiter = `EXISTS (SELECT FROM pg_catalog.pg_locks w
 	WHERE CASE WHEN w.locktype = 'tuple' AND w.relation = to_regclass($6::text) THEN pg_blocking_pids(w.pid) && ARRAY(
 		SELECT pid FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 1 AND granted
-			AND (classid::bigint << 32 | objid::bigint) = $3::bigint) END)`
+			AND (classid::bigint << 32 | objid::bigint) = ($3)::bigint) END)`
 
 // postgresWaitShared waits for a shared lock on the key. postgresWait leaves the queue for a
 // moment every few seconds, which lets in those behind it. That has happened if an earlier

@@ -25,8 +25,8 @@ const maxShown = 16
 // postgresTryRaise is Postgres.Raise that also returns no row if another transaction has the
 // key, $3. $4 is the goroutine's key.
 const postgresTryRaise = `INSERT INTO {table} (resource, token) SELECT $1::bytea, $2::bigint
-	WHERE CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared($3::bigint # $2::bigint), pg_try_advisory_xact_lock($4::bigint)) = 0
-		THEN pg_try_advisory_xact_lock($3::bigint) END
+	WHERE CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared(($3)::bigint # $2::bigint), pg_try_advisory_xact_lock(($4)::bigint)) = 0
+		THEN pg_try_advisory_xact_lock(($3)::bigint) END
 	ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING token`
 
 // postgresWaitForOuter begins each wait. A transaction also locks a key for its goroutine, resource

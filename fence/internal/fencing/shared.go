@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // Mode says how a transaction locks the token's row.
@@ -22,6 +22,10 @@ const (
 )
 
 var errNotRaised = fmt.Errorf("%w: the token has not been raised; call Raise once before CheckShared, outside the transaction", lock.ErrInvalid)
+
+// serializationFailure is how Postgres, above READ COMMITTED, refuses to lock a row that has
+// changed since the transaction began.
+const serializationFailure = "40001"
 
 // maxAttempts limits how often WriteShared begins again before it has called its function.
 const maxAttempts = 32
@@ -51,7 +55,7 @@ func WriteShared[Tx any](ctx context.Context, t Table, pool any, resource string
 		if errors.Is(err, errNotRaised) {
 			err = raiseOnce(ctx, key, transact)
 		}
-		if err != nil && !isSerializationFailure(err) {
+		if err != nil && errclass.SQLState(err) != serializationFailure {
 			return err
 		}
 	}
@@ -84,16 +88,4 @@ func raiseOnce[Tx any](ctx context.Context, key callKey, transact func(Mode, fun
 	}
 	own.succeeded = err == nil
 	return err
-}
-
-// isSerializationFailure reports how Postgres, above READ COMMITTED, refuses to lock a row that
-// has changed since the transaction began.
-func isSerializationFailure(err error) bool {
-	if answer, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err); ok {
-		return answer.SQLState() == "40001"
-	}
-	return strings.Contains(err.Error(), "SQLSTATE=40001") // bun's driver
 }
