@@ -101,6 +101,7 @@ func (g *entryGroup) checkNeedsOffline() error {
 			c.MinTTL = time.Second
 		case "zookeeper":
 			c.MinTTL, c.MaxTTL = 0, math.MaxInt64
+			c.distinctTTLs++ // the default TTL depends on the servers, and may be one of the listed
 		}
 		if g.second != "" { // a pair keeps records if either store does, and has tokens from the first
 			c.sides, c.Records, c.Fencing = []capabilities{c}, records, FencingConsensus

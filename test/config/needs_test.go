@@ -129,7 +129,7 @@ func needsOnStores(t *testing.T, extra bool) {
 		}
 		t.Run(scheme, func(t *testing.T) {
 			t.Parallel()
-			url := s.Deploy(t, catalog.Options{}).URL
+			url := s.Deploy(t, catalog.Options{Rights: []string{"+incr"}}).URL // for fencing=counter on Redis
 			if scheme == "redlock" {
 				url = catalog.WithQuery(url, "quarantine=off")
 			}
