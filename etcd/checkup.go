@@ -78,7 +78,7 @@ func (c *connector) checkClusters(ctx context.Context, f *findings) {
 func (st *store) checkMembers(ctx context.Context, f *findings) error {
 	list, err := st.listMembers(ctx)
 	if errors.Is(err, errGRPCProxy) {
-		f.add(true, "the endpoint is an etcd grpc-proxy", "it does not forward lease renewals, so Open refuses it", "connect to the members, or use a TCP proxy such as etcd gateway")
+		f.add(true, "the endpoint answers like an etcd grpc-proxy", "it does not forward lease renewals, so Open refuses it", "connect to the members, or use a TCP proxy such as etcd gateway")
 		return nil
 	}
 	if f.denied(err, "the member list", "member list") {

@@ -18,7 +18,7 @@ import (
 // grpc-proxy does not forward keep-alives. It renews a lease on its own schedule and answers
 // with the next result. That can take a third of the TTL, and the renewal can be older than
 // the request, so a holder cannot tell how long its lease lasts.
-var errGRPCProxy = fmt.Errorf("%w: the endpoint is an etcd grpc-proxy, which does not forward lease renewals; connect to the members, or use a TCP proxy such as etcd gateway", driver.ErrUnsupported)
+var errGRPCProxy = fmt.Errorf("%w: the endpoint answers like an etcd grpc-proxy, which does not forward lease renewals; connect to the members, or use a TCP proxy such as etcd gateway", driver.ErrUnsupported)
 
 var errNoRaftTerm = fmt.Errorf("%w: the server reports no raft term, so renewals cannot be confirmed; use etcd itself, not an emulation such as kine", driver.ErrUnsupported)
 

@@ -118,7 +118,11 @@ func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) 
 		return err
 	}
 	got, info := driver.Now(), said.Val()
-	if err := n.checkServer(info); err != nil {
+	hello, err := askHello(ctx, c, info)
+	if err != nil {
+		return err
+	}
+	if err := n.checkServer(info, hello); err != nil {
 		return &handshakeError{err}
 	}
 	mark, err := at.Result()
@@ -128,15 +132,19 @@ func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) 
 	// A replica that was made a master lacks what its master had not sent. It counts as restarted,
 	// with loss. So does a master that has read the snapshot which it had for its replicas.
 	former := strings.Trim(redisconn.InfoField(info, "master_replid2"), "0")
-	run := redisconn.InfoField(info, "run_id") + former
+	run := cmp.Or(redisconn.InfoField(info, "run_id"), unknownRun) + former
 	if !strings.HasPrefix(mark, run) { // not run and a space: Redis forgets the former master after an hour
 		durable := "0" // also if the user may not call CONFIG
 		if set, err := c.ConfigGet(ctx, "*append*").Result(); err == nil && former == "" && set["appendonly"] == "yes" && set["appendfsync"] == "always" && set["no-appendfsync-on-rewrite"] != "yes" {
 			durable = "1"
 		}
+		var unique string // tells servers without a run_id apart
+		if strings.HasPrefix(run, unknownRun) {
+			unique = rand.Text()
+		}
 		if readOnly {
-			mark = expectedMark(mark, run, durable == "1", clock.Val())
-		} else if mark, err = c.Eval(ctx, markScript, []string{n.mark}, run, durable, n.s.clocks.now()/1000).Text(); err != nil {
+			mark = expectedMark(mark, run+unique, durable == "1", clock.Val())
+		} else if mark, err = c.Eval(ctx, markScript, []string{n.mark}, run, durable, n.s.clocks.now()/1000, unique).Text(); err != nil {
 			return err
 		}
 	}
@@ -152,15 +160,37 @@ func expectedMark(old, run string, durable bool, now time.Time) string {
 	return run + " " + strconv.FormatInt(now.UnixMilli(), 10)
 }
 
-// checkServer returns an error if the server must not vote, according to its answer to INFO.
-func (n *node) checkServer(info string) error {
+// unknownRun stands in the mark for the run_id of a server that reports none.
+const unknownRun = "unknown-"
+
+// askHello returns the server's answer to HELLO if that to INFO has no role, and else nil.
+func askHello(ctx context.Context, c goredis.Cmdable, info string) (map[string]any, error) {
+	// miniredis requires the protocol's version, and our connections have 2.
+	hello := goredis.NewMapStringInterfaceCmd(ctx, "hello", 2)
+	if redisconn.InfoField(info, "role") == "" {
+		_, err := c.Pipelined(ctx, func(p goredis.Pipeliner) error { return p.Process(ctx, hello) })
+		if err != nil && !redisconn.Answered(err) {
+			return nil, err
+		}
+	}
+	return hello.Val(), nil
+}
+
+// checkServer returns an error if the server must not vote, according to its answers to INFO and HELLO.
+func (n *node) checkServer(info string, hello map[string]any) error {
+	role, _ := hello["role"].(string)
+	role = cmp.Or(redisconn.InfoField(info, "role"), role)
 	switch {
-	case redisconn.Mode(info) == "sentinel":
+	case redisconn.Mode(info) == "sentinel", hello["mode"] == "sentinel":
 		return fmt.Errorf("%w: the server is a Sentinel: Redlock needs the addresses of independent masters", driver.ErrUnsupported)
-	case redisconn.InfoField(info, "cluster_enabled") == "1":
+	case redisconn.InfoField(info, "cluster_enabled") == "1", hello["mode"] == "cluster":
 		return fmt.Errorf("%w: the server is a Cluster node: Redlock needs independent masters", driver.ErrUnsupported)
-	case redisconn.InfoField(info, "role") != "master":
+	case role == "slave", strings.HasSuffix(role, "replica"): // KeyDB has active-replica
 		return errReplica
+	case role != "master":
+		return fmt.Errorf("%w: the server does not report the role master in INFO or HELLO: Redlock needs direct connections to independent masters", driver.ErrUnsupported)
+	case redisconn.InfoField(info, "run_id") == "" && n.quarantine.enabled && hello["server"] != "miniredis": // which has no snapshots
+		return fmt.Errorf("%w: the server reports no run_id in INFO, so a restart from an old snapshot would go unnoticed: use another server, or accept that risk with quarantine=off", driver.ErrUnsupported)
 	case !n.allowEviction:
 		return redisconn.CheckEviction(info)
 	}

@@ -380,13 +380,14 @@ end
 // some time after its start, and the data would later seem old.
 //
 // KEYS the mark
-// ARGV the run; "1" if it writes each change to disk; the time by the majority's clock, in ms.
+// ARGV the run; "1" if it writes each change to disk; the time by the majority's clock, in ms;
+// what a new mark appends to the run.
 const markScript = `
 local mark = redis.call('GET', KEYS[1])
 if not mark or string.sub(mark, 1, #ARGV[1]) ~= ARGV[1] then
   local t = redis.call('TIME')
   local since = ARGV[2] == '1' and string.match(mark or '', ' (%d+) durable$')
-  mark = ARGV[1] .. ' ' .. (since or string.format('%.0f', math.max(t[1] * 1000 + math.floor(t[2] / 1000), tonumber(ARGV[3])))) .. (ARGV[2] == '1' and ' durable' or '')
+  mark = ARGV[1] .. (ARGV[4] or '') .. ' ' .. (since or string.format('%.0f', math.max(t[1] * 1000 + math.floor(t[2] / 1000), tonumber(ARGV[3])))) .. (ARGV[2] == '1' and ' durable' or '')
   redis.call('DEL', KEYS[1]) -- at maxmemory SET alone would fail, and with it the connection that renewals need
   redis.call('SET', KEYS[1], mark)
 end
