@@ -56,7 +56,7 @@ func Find(url string) (*URL, Opener, error) {
 	openers.RLock()
 	defer openers.RUnlock()
 	if openers.of[u.Scheme] == nil {
-		u.Scheme = withoutClientName(u.Scheme)
+		u.Scheme = ownScheme(u.Scheme)
 	}
 	if open := openers.of[u.Scheme]; open != nil {
 		return u, open, nil

@@ -54,8 +54,9 @@ func (u *URL) inner() *hiddenPart {
 // percent-encoded unless they separate parts, so that a password that was not encoded is
 // an error, and never taken for a host.
 //
-// Surrounding whitespace, quotes and a byte order mark are ignored. A host may be written
-// tcp(host:port), and a Unix socket unix(/path) or %2Fpath. The maximum length is 64 KiB.
+// Surrounding whitespace, quotes and a byte order mark are ignored, and so is a '?' or '&'
+// without a parameter. A host may be written tcp(host:port), and a Unix socket unix(/path)
+// or %2Fpath. The maximum length is 64 KiB.
 //
 // Errors are [ErrInvalid]. They repeat nothing of the URL but the names of parameters: in a
 // malformed URL, any part may be the password.
@@ -133,15 +134,9 @@ func parseURL(s string) (*URL, error) {
 		}
 	}
 
-	path, query, hasQuery := strings.Cut(tail, "?")
+	path, query, _ := strings.Cut(tail, "?")
 	if u.Path, ok = percentDecode(strings.TrimPrefix(path, "/")); !ok {
 		return nil, errors.New("the path has invalid percent-encoding: write '%' as %25")
-	}
-	if !hasQuery {
-		return u, nil
-	}
-	if query == "" {
-		return nil, errors.New("no parameter after the '?'; " + notEncoded + "%3F")
 	}
 	return u, u.parseParams(query)
 }

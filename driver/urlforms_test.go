@@ -11,7 +11,7 @@ func TestURLAsPeopleSaveIt(t *testing.T) {
 	const url = "mysql://u:p@h:1/d?a=b"
 	for _, typed := range []string{
 		url + "\n", url + "\r\n", "\uFEFF" + url, " \t" + url + "\u00A0", `"` + url + `"`, "\uFEFF'" + url + "'\r\n",
-		"mysql://u:p@tcp(h:1)/d?a=b",
+		"mysql://u:p@tcp(h:1)/d?a=b", url + "&", url + "&&a=b", url + "&amp;a=b",
 	} {
 		u := mustParse(t, typed)
 		if got := u.Str("a", ""); got != "b" || u.String() != "mysql://u:xxxxx@h:1/d?a=b" {

@@ -2,10 +2,13 @@ package driver
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/interlock-go/lock/internal/base/boolean"
 )
 
 // param is one parameter of a URL.
@@ -18,33 +21,38 @@ type param struct {
 // maxParamName bounds a parameter's name, in bytes.
 const maxParamName = 64
 
+// misplacedSecurity matches a parameter after a wrong separator, as in
+// schema=public?sslmode=require. As part of another value it would have no effect.
+var misplacedSecurity = regexp.MustCompile(`(?i)[?;]((use|require)?(ssl|tls)[\w-]*|channel_?binding|require_auth|authMechanism)=`)
+
 func (u *URL) parseParams(query string) error {
-	pieces := strings.Split(query, "&")
+	pieces := strings.FieldsFunc(query, func(r rune) bool { return r == '&' })
 	for i, piece := range pieces {
 		name, value, ok := strings.Cut(piece, "=")
 		// The piece may be part of a secret value whose '&' was not encoded, so the error
 		// gives its number, not its text.
 		switch {
-		case piece == "":
-			return fmt.Errorf("parameter %d of %d is empty: '&' separates parameters; %s%%26", i+1, len(pieces), notEncoded)
 		case !ok:
 			return fmt.Errorf("parameter %d of %d has no '=' (name=value); an '&' in a value must be percent-encoded, as %%26", i+1, len(pieces))
 		case name == "":
 			return fmt.Errorf("parameter %d of %d has no name before its '='", i+1, len(pieces))
 		case !validParamName(name):
 			return fmt.Errorf("parameter %d of %d: invalid name (allowed: up to %d letters, digits, '_', '-' and '.')", i+1, len(pieces), maxParamName)
+		case misplacedSecurity.MatchString(value) && !strings.Contains(value, "://"):
+			return fmt.Errorf("parameter %d of %d has a setting for TLS or the login in its value: separate parameters with '&', or write '?' as %%3F and ';' as %%3B", i+1, len(pieces))
 		}
 		p := param{name: name, secret: namedLikeSecret(name)}
 		if p.value, ok = percentDecode(value); !ok {
 			return fmt.Errorf("%s: invalid percent-encoding: write '%%' as %%25", u.describe(len(u.inner().params), name))
 		}
-		if first := u.find(name); first != nil && isRepeatable(name) {
+		switch first := u.find(name); {
+		case first == nil:
+			u.inner().params = append(u.inner().params, p)
+		case isRepeatable(name):
 			first.value += "," + p.value
-			continue
-		} else if first != nil {
+		case first.value != p.value:
 			return fmt.Errorf("%s is given twice", u.describe(len(u.inner().params), name))
 		}
-		u.inner().params = append(u.inner().params, p)
 	}
 	return nil
 }
@@ -181,23 +189,33 @@ func (u *URL) Int64(name string, def, least, most int64) int64 {
 }
 
 // Bool returns a parameter that is true or false, or def if the URL does not
-// have it.
+// have it. It also accepts 1 and 0, yes and no, and on and off, in any case.
 func (u *URL) Bool(name string, def bool) bool {
-	return u.Choice(name, strconv.FormatBool(def), "true", "false") == "true"
+	value, ok := boolean.Parse(u.Str(name, strconv.FormatBool(def)))
+	if !ok {
+		u.Mistake("parameter %q must be one of: true, false", name)
+		return def
+	}
+	return value
 }
 
-// Choice returns a parameter that is one of allowed, or def if the URL does not
-// have it.
+// Choice returns the one of allowed that a parameter is, in any case, or def if the
+// URL does not have it.
 func (u *URL) Choice(name, def string, allowed ...string) string {
 	p := u.take(name)
 	if p == nil {
 		return def
 	}
-	if !slices.Contains(allowed, p.value) {
-		u.Mistake("parameter %q must be one of: %s", name, strings.Join(allowed, ", "))
-		return def
+	if slices.Contains(allowed, p.value) {
+		return p.value
 	}
-	return p.value
+	for _, choice := range allowed {
+		if strings.EqualFold(choice, p.value) {
+			return choice
+		}
+	}
+	u.Mistake("parameter %q must be one of: %s", name, strings.Join(allowed, ", "))
+	return def
 }
 
 // Mistake records an error that an Opener found in the URL. Check returns the first one.

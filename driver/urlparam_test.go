@@ -17,7 +17,7 @@ func mustParse(t *testing.T, s string) *URL {
 }
 
 func TestURLParameters(t *testing.T) {
-	u := mustParse(t, "x://h?s=a+b%2Bc%20d&empty=&d=1m30s&zero=0s&n=-3&b=true&nob=false&c=two&k=%26")
+	u := mustParse(t, "x://h?s=a+b%2Bc%20d&empty=&d=1m30s&zero=0s&n=-3&b=True&nob=0&c=TWO&k=%26")
 	for _, c := range []struct {
 		what      string
 		got, want any
@@ -68,8 +68,8 @@ func TestURLParameterMistakes(t *testing.T) {
 		{"4", func(u *URL) { u.Int("p", 2, 1, 3) }, "whole number from 1 to 3"},
 		{"2.0", func(u *URL) { u.Int("p", 2, 1, 3) }, "whole number from 1 to 3"},
 		{"99999999999999999999", func(u *URL) { u.Int("p", 2, 1, 3) }, "whole number from 1 to 3"},
-		{"yes", func(u *URL) { u.Bool("p", false) }, "true, false"},
-		{"True", func(u *URL) { u.Bool("p", false) }, "true, false"},
+		{"perhaps", func(u *URL) { u.Bool("p", false) }, "true, false"},
+		{"", func(u *URL) { u.Bool("p", false) }, "true, false"},
 		{"three", func(u *URL) { u.Choice("p", "one", "one", "two") }, "one, two"},
 	} {
 		u := mustParse(t, "x://h?p="+c.value)

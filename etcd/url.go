@@ -11,10 +11,20 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 func init() { driver.Register(open, "etcd", "etcds") }
+
+// foreign has the settings of etcdctl and other clients.
+var foreign = urlparam.Table{
+	urlparam.Ignore(`timeout dial_timeout connect_timeout command_timeout request_timeout keepalive_time keepalive_timeout
+		dial_keepalive_time dial_keepalive_timeout auto_sync_interval permit_without_stream max_call_send_msg_size max_call_recv_msg_size`),
+	urlparam.Refuse("user username password endpoints discovery_srv", "write etcd://user:password@h1:2379,h2:2379, or etcds:// for TLS"),
+	urlparam.Refuse("namespace key_prefix", "write prefix=NAME"),
+	urlparam.Refuse("lease_ttl session_ttl", "write ttl with a unit, as in ttl=30s"),
+}
 
 // open returns the store of a URL: see the package comment.
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
@@ -40,6 +50,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 }
 
 func parse(u *driver.URL) (clientv3.Config, Options) {
+	foreign.Read(u)
 	config := clientv3.Config{Endpoints: u.Addrs("2379"), TLS: urltls.Config(u, "etcds"), Username: u.User}
 	config.Password, _ = u.Password()
 	switch {

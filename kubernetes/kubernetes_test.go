@@ -95,6 +95,10 @@ func TestURLMistakes(t *testing.T) {
 		"kubernetes://shop?kubeconfig=" + large:        "16 MiB",
 		"kubernetes://shop?kubeconfig=" + empty:        "names no cluster",
 		"kubernetes://shop?context=none":               `"none"`,
+		"kubernetes://shop?kube-context=none&qps=5":    `"none"`,
+		"kubernetes://shop?namespace=other":            "conflicts",
+		"kubernetes://?namespace=Shop":                 "lower case",
+		"kubernetes://shop?token=s3cret":               "kubeconfig=FILE",
 		"k8s://shop":                                   "kubernetes://namespace",
 	} {
 		_, err := lock.Open(bounded(t), url)

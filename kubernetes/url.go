@@ -16,6 +16,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 func init() { driver.Register(open, "kubernetes") }
@@ -23,10 +25,26 @@ func init() { driver.Register(open, "kubernetes") }
 // maxKubeconfigSize keeps a wrong path from exhausting memory.
 const maxKubeconfigSize = 16 << 20
 
+// spellings has the flags of kubectl and Helm.
+var spellings = urlparam.Table{
+	urlparam.Alias("namespace", "ns"),
+	urlparam.Alias("kubeconfig", "config_path"),
+	urlparam.Alias("context", "kube_context config_context"),
+	urlparam.Ignore("timeout request_timeout qps burst disable_compression"),
+	urlparam.Refuse("master apiserver kube_apiserver host", "write server=https://host:port"),
+	urlparam.Refuse("in_cluster in_cluster_config", "the pod's service account is used if there is no kubeconfig"),
+	urlparam.Refuse(`token user username password cluster as as_group as_uid ca cert key certificate_authority client_certificate client_key
+		tls_server_name insecure `+urltls.SkipVerifyNames, "set it in a kubeconfig, and write kubeconfig=FILE"),
+}
+
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o := Options{Namespace: strings.Join(u.Hosts, ","), Prefix: u.Str("prefix", "")}
-	kubeconfig := u.Str("kubeconfig", "")
-	overrides := &clientcmd.ConfigOverrides{CurrentContext: u.Str("context", "")}
+	s := spellings.Read(u)
+	o := Options{Namespace: cmp.Or(strings.Join(u.Hosts, ","), s.Value("namespace")), Prefix: u.Str("prefix", "")}
+	if s.Has("namespace") && (o.Namespace == "" || o.Namespace != s.Value("namespace")) {
+		u.Mistake("parameter %q is empty, or conflicts with the URL's namespace: write only kubernetes://namespace", s.Name("namespace"))
+	}
+	kubeconfig := u.Str(s.Name("kubeconfig"), "")
+	overrides := &clientcmd.ConfigOverrides{CurrentContext: u.Str(s.Name("context"), "")}
 	overrides.ClusterInfo.Server, overrides.Context.Namespace = u.Str("server", ""), o.Namespace
 	if _, password := u.Password(); password || u.User != "" || u.Path != "" || o.Namespace != "" && !isNamespace(o.Namespace) {
 		u.Mistake("expected kubernetes://namespace, in lower case; the API server and the credentials come from the pod or a kubeconfig")

@@ -68,6 +68,7 @@ func connect(o *options.ClientOptions) (c *conn, err error) {
 func probeServer(ctx context.Context, o *options.ClientOptions, name string) error {
 	one := options.Client().SetHosts([]string{name}).SetServerMonitoringMode(options.ServerMonitoringModePoll)
 	one.Dialer, one.Auth, one.TLSConfig, one.LoadBalanced = o.Dialer, o.Auth, o.TLSConfig, o.LoadBalanced
+	one.DisableOCSPEndpointCheck, one.DisableCertificateRevocationCheck = o.DisableOCSPEndpointCheck, o.DisableCertificateRevocationCheck
 	client, err := mongo.Connect(one.SetDirect(o.LoadBalanced == nil || !*o.LoadBalanced))
 	if err != nil {
 		return err

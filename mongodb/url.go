@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -25,19 +26,6 @@ const defaultDatabase = "interlock"
 // errRecords is temporary, since DNS may just have come back.
 var errRecords = errors.New("the SRV records name hosts of another domain, or the TXT record is invalid or does not fit the URL")
 
-// The driver parses the values of its options. These lists decide which names reach it, since it
-// would ignore a typo.
-var (
-	passedOptions = strings.Fields(`appName authMechanism authMechanismProperties authSource compressors connect
-		connectTimeoutMS directConnection heartbeatFrequencyMS loadBalanced localThresholdMS maxConnecting maxPoolSize replicaSet
-		serverMonitoringMode serverSelectionTimeoutMS ssl tls tlsInsecure tlsDisableOCSPEndpointCheck zlibCompressionLevel zstdCompressionLevel`)
-
-	// ignoredOptions are for an application's own queries and pool, whose URL may be used as it is.
-	ignoredOptions = strings.Fields(`w journal j wtimeoutMS readConcernLevel readPreference readPreferenceTags maxStalenessSeconds
-		retryReads retryWrites maxAdaptiveRetries enableOverloadRetargeting timeoutMS socketTimeoutMS waitQueueTimeoutMS
-		waitQueueMultiple minPoolSize maxIdleTimeMS serverSelectionTryOnce uuidRepresentation`)
-)
-
 // settings are what a URL says.
 type settings struct {
 	Options
@@ -45,6 +33,7 @@ type settings struct {
 	address  url.URL     // for the driver, without a scheme and a query
 	query    []string    // name=value
 	files    *tls.Config // nil if the URL names no CA and no certificate
+	anyHost  bool        // the certificate may have another name
 
 	srvMaxHosts int
 	srvService  string
@@ -66,25 +55,9 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	return newStore(ctx, c, s.database, s.Options)
 }
 
-// spelling returns the name of an option as u has it. The driver ignores case.
-func spelling(u *driver.URL, name string) string {
-	unread := u.Unread()
-	if i := slices.IndexFunc(unread, func(s string) bool { return strings.EqualFold(s, name) }); i >= 0 {
-		return unread[i]
-	}
-	return name
-}
-
-// pass reads an option for the driver, which knows it by the name as.
-func (s *settings) pass(u *driver.URL, name, as string) {
-	name = spelling(u, name)
-	value := u.Str(name, "")
-	if strings.Contains(as, "Password") || as == "authMechanismProperties" {
-		u.Secret(name)
-	}
-	if u.Has(name) {
-		s.query = append(s.query, as+"="+url.QueryEscape(value))
-	}
+// pass gives the driver an option.
+func (s *settings) pass(name, value string) {
+	s.query = append(s.query, name+"="+url.QueryEscape(value))
 }
 
 func readURL(u *driver.URL) (*settings, error) {
@@ -98,46 +71,80 @@ func readURL(u *driver.URL) (*settings, error) {
 	} else if u.User != "" {
 		s.address.User = url.User(u.User)
 	}
+	spelled := spellings.Read(u)
 	switch srv := u.Scheme != "mongodb"; {
 	case srv && (len(u.Hosts) != 1 || strings.Contains(u.Hosts[0], ":")):
 		u.Mistake("mongodb+srv:// takes one DNS name, without a port")
-	case srv && u.Str(spelling(u, "directConnection"), "false") != "false":
+	case srv && spelled.On("directConnection"):
 		u.Mistake("directConnection does not work with mongodb+srv://")
 	case srv:
-		s.srvMaxHosts, s.srvService = u.Int(spelling(u, "srvMaxHosts"), 0, 0, 1000), u.Str(spelling(u, "srvServiceName"), "mongodb")
+		dns := srvSpellings.Read(u)
+		s.srvMaxHosts, s.srvService = u.Int(dns.Name("srvMaxHosts"), 0, 0, 1000), u.Str(dns.Name("srvServiceName"), "mongodb")
 	case s.address.Host == "":
 		u.Mistake("no host (as in mongodb://localhost:27017/database)")
 	case u.Socket() != "" && !strings.HasSuffix(u.Socket(), ".sock"):
 		u.Mistake("the name of a Unix socket must end in .sock")
 	}
 	for _, name := range passedOptions {
-		s.pass(u, name, name)
-	}
-	for _, name := range u.Unread() {
-		if slices.ContainsFunc(ignoredOptions, func(s string) bool { return strings.EqualFold(s, name) }) {
-			u.Str(name, "")
+		u.Str(name, "") // so that u.Check suggests it
+		value := spelled.Value(name)
+		if negotiated := name == "authMechanism" && strings.EqualFold(value, "DEFAULT"); spelled.Has(name) && !negotiated {
+			s.pass(name, value)
 		}
 	}
-	s.readTLS(u)
+	s.readTLS(u, spelled)
+	s.readVerification(u, spelled)
 	return s, cmp.Or(u.Check(), s.check(s.database))
 }
 
 // readTLS leaves only an encrypted key to the driver, which would not notice a renewed certificate.
-func (s *settings) readTLS(u *driver.URL) {
-	s.pass(u, "tlsAllowInvalidCertificates", "tlsInsecure")
-	ca, cert, key := spelling(u, "tlsCAFile"), spelling(u, "tlsCertificateFile"), spelling(u, "tlsPrivateKeyFile")
-	switch both := spelling(u, "tlsCertificateKeyFile"); {
-	case u.Has(spelling(u, "tlsCertificateKeyFilePassword")):
+func (s *settings) readTLS(u *driver.URL, spelled urlparam.Settings) {
+	ca, cert, key := spelled.Name("tlsCAFile"), spelled.Name("tlsCertificateFile"), spelled.Name("tlsPrivateKeyFile")
+	switch both := spelled.Name("tlsCertificateKeyFile"); {
+	case spelled.Has("tlsCertificateKeyFilePassword"):
 		if _, err := urltls.ReadFile(u.Str(both, "")); err != nil {
 			u.Mistake("parameter %q: %w", both, err)
 		}
-		s.pass(u, both, "tlsCertificateKeyFile")
-		s.pass(u, "tlsCertificateKeyFilePassword", "tlsCertificateKeyFilePassword")
+		s.pass("tlsCertificateKeyFile", u.Str(both, ""))
+		s.pass("tlsCertificateKeyFilePassword", spelled.Value("tlsCertificateKeyFilePassword"))
+	case u.Has(both) && (u.Has(cert) || u.Has(key)):
+		u.Mistake("parameter %q conflicts with %s and %s: give only one certificate", both, cert, key)
 	case u.Has(both):
 		cert, key = both, both
 	}
 	if files := urltls.Files(u, ca, cert, key); u.Has(ca) || u.Has(cert) {
 		s.files, s.query = files, append(s.query, "tls=true")
+	}
+}
+
+// readVerification reads which checks of the server's certificate are off. The driver knows only
+// tlsInsecure, which turns off all.
+func (s *settings) readVerification(u *driver.URL, spelled urlparam.Settings) {
+	const all, chain, host = "tlsInsecure", "tlsAllowInvalidCertificates", "tlsAllowInvalidHostnames"
+	decisive := all
+	if spelled.Has(chain) {
+		decisive = chain
+	}
+	if spelled.On(decisive) {
+		s.pass(all, "true")
+	}
+	s.anyHost = spelled.On(host) && !spelled.On(decisive)
+	conflicts := [][2]string{
+		{chain, all}, {host, all}, {decisive, host},
+		{host, "tlsDisableOCSPEndpointCheck"}, {host, "tlsDisableCertificateRevocationCheck"}, // the driver does OCSP only after its own check
+	}
+	for _, c := range conflicts {
+		if spelled.On(c[0]) && spelled.Off(c[1]) {
+			u.Mistake("parameter %q turns off a check that %q asks for: give only one", spelled.Name(c[0]), spelled.Name(c[1]))
+		}
+	}
+	stated := spelled.Has("tls") || u.Scheme != "mongodb" || s.files != nil || spelled.Has("tlsCertificateKeyFile")
+	for _, setting := range []string{all, chain, host} {
+		// Some drivers turn TLS on for these. The two standard switches leave it off, as in Go's driver.
+		standard := setting != host && strings.EqualFold(spelled.Name(setting), setting)
+		if spelled.Has(setting) && !stated && !standard {
+			u.Mistake("parameter %q requires TLS: add tls=true", spelled.Name(setting))
+		}
 	}
 }
 
@@ -167,6 +174,9 @@ func (s *settings) clientOptions(ctx context.Context, scheme string) (*options.C
 	}
 	if s.files != nil {
 		o.TLSConfig.RootCAs, o.TLSConfig.GetClientCertificate = s.files.RootCAs, s.files.GetClientCertificate
+	}
+	if s.anyHost && o.TLSConfig != nil {
+		urltls.VerifyChainOnly(o.TLSConfig)
 	}
 	o.Hosts = slices.Compact(slices.Sorted(slices.Values(o.Hosts))) // conn.monitor counts them
 	return o, nil

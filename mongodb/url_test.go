@@ -104,7 +104,7 @@ func TestURL_Mistakes(t *testing.T) {
 		"mongodb://:S3CR3T@127.0.0.1:1":                        "login",
 		"mongodb+srv://a.interlock.test:1":                     "without a port",
 		"mongodb+srv://a.interlock.test,b.test":                "one DNS name",
-		"mongodb+srv://a.interlock.test?ssl=yes":               `"ssl"`,
+		"mongodb+srv://a.interlock.test?ssl=perhaps":           `"ssl"`,
 		"mongodb+srv://a.interlock.test?srvMaxHosts=all":       `"srvMaxHosts"`,
 		"mongodb+srv://a.interlock.test?directConnection=true": "directConnection",
 		host + "/a.b":                                   "database's name",

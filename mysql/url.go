@@ -5,11 +5,14 @@ import (
 	"context"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/boolean"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 )
 
 func init() { driver.Register(open, "mysql", "mysqls", "mariadb") }
@@ -33,22 +36,18 @@ var sessionVariables = strings.Fields(`
 	sort_buffer_size sql_mode sql_require_primary_key sql_safe_updates sql_select_limit time_zone
 	transaction_isolation tx_isolation unique_checks wait_timeout`)
 
-// foreignParams configure the pools, timeouts and conversions of other MySQL clients.
-var foreignParams = strings.Fields(`
-	allowMultiQueries allowPublicKeyRetrieval autoReconnect characterEncoding connectTimeout
-	connect_timeout connectionLimit connection_limit encoding pool pool_timeout read_timeout
-	reconnect rewriteBatchedStatements serverTimezone serverVersion socketTimeout socket_timeout
-	timezone useUnicode write_timeout zeroDateTimeBehavior`)
-
 // configFromURL translates a URL into the driver's Config, without regard to locks. It records
 // mistakes in u, and leaves unknown parameters for u.Check.
 func configFromURL(u *driver.URL) *client.Config {
+	s := spellings.Read(u)
 	config := parseDriverParams(u)
-	config.Net, config.Addr = address(u)
+	foreignTuning.Read(u)
+	config.Net, config.Addr = address(u, s)
 	password, _ := u.Password()
-	config.User, config.Passwd = credential(u, "user", u.User), credential(u, "password", password)
+	config.User, config.Passwd = credential(u, s.Name("user"), u.User), credential(u, s.Name("password"), password)
 	config.DBName = u.Path
-	configureTLS(u, config)
+	configureTLS(u, s, config)
+	checkKeyRetrieval(u, s, config)
 	return config
 }
 
@@ -56,13 +55,15 @@ func parseDriverParams(u *driver.URL) *client.Config {
 	config, dsn := client.NewConfig(), "/?"
 	for _, name := range u.Unread() {
 		switch {
-		case slices.Contains(foreignParams, name):
-			u.Str(name, "")
 		case name == "strict": // ParseDSN would panic
 			u.Mistake(`parameter "strict" was removed from the MySQL driver: leave it out`)
 		case slices.Contains(sessionVariables, name), isDriverParam(name):
+			value := u.Str(name, "")
+			if on, ok := boolean.Parse(value); ok && !driverAccepts(name+"="+value) {
+				value = strconv.FormatBool(on)
+			}
 			// The driver splits charset at commas, and does not unescape it.
-			dsn += name + "=" + strings.ReplaceAll(url.QueryEscape(u.Str(name, "")), "%2C", ",") + "&"
+			dsn += name + "=" + strings.ReplaceAll(url.QueryEscape(value), "%2C", ",") + "&"
 			if parsed, err := client.ParseDSN(dsn); err != nil { // err repeats the value
 				u.Mistake("parameter %q: invalid value for github.com/go-sql-driver/mysql", name)
 			} else {
@@ -77,15 +78,20 @@ func parseDriverParams(u *driver.URL) *client.Config {
 	return config
 }
 
+func driverAccepts(param string) bool {
+	_, err := client.ParseDSN("/?" + param)
+	return err == nil
+}
+
 // isDriverParam reports whether the driver reads a parameter itself.
 func isDriverParam(name string) bool {
 	config, err := client.ParseDSN("/?" + name + "=")
 	return err != nil || len(config.Params) == 0
 }
 
-func address(u *driver.URL) (network, addr string) {
+func address(u *driver.URL, s urlparam.Settings) (network, addr string) {
 	addrs, socket := u.Addrs("3306"), u.Socket()
-	if name := spelling(u, "socket", "unix_socket", "socketPath"); u.Str(name, "") != "" {
+	if name := s.Name("socket"); u.Str(name, "") != "" {
 		if socket != "" || len(addrs) > 1 || len(addrs) == 1 && !strings.HasPrefix(addrs[0], "localhost:") {
 			u.Mistake("parameter %q conflicts with the host: write mysql://user@localhost/?socket=/path", name)
 		}
@@ -111,18 +117,4 @@ func credential(u *driver.URL, name, userinfo string) string {
 		u.Mistake("parameter %q conflicts with the %[1]s before the '@': give only one", name)
 	}
 	return value
-}
-
-// spelling returns which name of a parameter the URL uses, or else the first.
-func spelling(u *driver.URL, names ...string) string {
-	var used string
-	for _, name := range names {
-		if u.Has(name) {
-			if used != "" {
-				u.Mistake("parameters %q and %q are the same setting: give only one", used, name)
-			}
-			used = name
-		}
-	}
-	return cmp.Or(used, names[0])
 }

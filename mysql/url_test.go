@@ -3,6 +3,7 @@ package mysql
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"database/sql"
 	"errors"
 	"maps"
@@ -51,6 +52,7 @@ func TestURLs(t *testing.T) {
 		base + "readTimeout=1ns&writeTimeout=1ns&maxAllowedPacket=10",
 		base + "character_set_connection=utf16&sql_select_limit=0&wait_timeout=1&autocommit=0&time_zone=%27%2B00:00%27",
 		base + "sql_mode=%27ANSI,TRADITIONAL%27&sql_safe_updates=1",
+		"mysql2://ADDR?username=root&useSSL=false&allowPublicKeyRetrieval=true&cachePrepStmts=true&parseTime=yes&x-no-lock=true",
 		base + "reconnect=true&connection_limit=5&serverTimezone=UTC",
 	} {
 		if err := try(url, "n"); !errors.Is(err, lock.ErrHeld) {
@@ -74,12 +76,18 @@ func TestURLs(t *testing.T) {
 		"ssl-mode=PREFERRED": "TLS", "ssl-mode=REQUIRED": "TLS", "sslmode=require": "TLS", "tls=skip-verify": "TLS", "tls=preferred": "TLS",
 		"ssl-mode=VERIFY_CA&ssl-ca=PEM": "TLS", "ssl-mode=VERIFY_IDENTITY&ca=PEM": "TLS", "tls=true&ca=PEM": "TLS",
 		"ssl-mode=VERIFY_CA": "untrusted", "ssl-mode=VERIFY_IDENTITY": "untrusted", "tls=true": "untrusted",
+		"useSSL=false": "plain", "useSSL=true&verifyServerCertificate=false": "TLS", "useSSL=true&verifyServerCertificate=true": "untrusted",
+		"sslaccept=strict": "untrusted", "sslaccept=strict&sslcert=PEM": "TLS", "sslaccept=accept_invalid_certs": "TLS",
+		`ssl={"rejectUnauthorized":true}`: "untrusted", `ssl={"rejectUnauthorized":false}`: "TLS",
 	} {
 		if got := transportOf(t, expand(base+query), ""); got != want {
 			t.Errorf("%s: got %s, want %s", query, got, want)
 		}
 	}
-	for query, want := range map[string]string{"ssl-mode=VERIFY_CA": "TLS", "ssl-mode=VERIFY_IDENTITY": "untrusted", "tls=true": "untrusted"} {
+	for query, want := range map[string]string{
+		"ssl-mode=VERIFY_CA": "TLS", "ssl-mode=VERIFY_IDENTITY": "untrusted", "tls=true": "untrusted",
+		"ssl_verify_cert=true": "TLS", "ssl_verify_cert=true&ssl_verify_identity=true": "untrusted", "sslaccept=strict": "untrusted",
+	} {
 		if got := transportOf(t, expand("mysql://root@wrong.test?ca=PEM&"+query), server.Addrs()[0]); got != want {
 			t.Errorf("%s with a wrong host name: got %s, want %s", query, got, want)
 		}
@@ -135,6 +143,13 @@ var badURLs = map[string]string{
 	"mysqls://h?allowFallbackToPlaintext=1":       "conflicts",
 	"mysql://u:other@h?password=hunter2":          "conflicts",
 	"mysql://h?socket=/s":                         "conflicts",
+	"mysqls://h?useSSL=false":                     "conflicts",
+	"mysqls://h?verifyServerCertificate=false":    "conflicts",
+	"mysql://h?requireSSL=true&tls=preferred":     "conflicts",
+	"mysql://h?tlsVersions=TLSv1.3":               "requires TLS",
+	"mysqls://h?tlsVersions=TLSv1.1":              "must include",
+	"mysql://h?tls=custom&x-tls-ca=a":             "ssl-mode=",
+	"mysql://u:p@h?allowPublicKeyRetrieval=false": "mysqls://",
 	"mysql://a,b":                                 "one host",
 	"mysql://u@/db":                               "missing host",
 }
@@ -154,7 +169,7 @@ func FuzzConfigFromURL(f *testing.F) {
 		f.Add(strings.ReplaceAll(query, "hunter2", "x"))
 	}
 	f.Add("charset=a%26strict%3D1&collation=a%2Fb")
-	readsFile := regexp.MustCompile(`(ca|cert|key)=`)
+	readsFile := regexp.MustCompile(`(?i)(ca|certs?|key|file|bundle)=`)
 	f.Fuzz(func(t *testing.T, query string) {
 		if readsFile.MatchString(query) || strings.Contains(query, "hunter2") {
 			return
@@ -168,6 +183,16 @@ func FuzzConfigFromURL(f *testing.F) {
 			t.Errorf("got %+v, want verified TLS to h:3306", config)
 		}
 	})
+}
+
+func TestURL_TLSVersions_AreTheOnlyOnesOffered(t *testing.T) {
+	for version, want := range map[string][2]uint16{"TLSv1.3": {tls.VersionTLS13, 0}, "TLSv1.1,TLSv1.2": {tls.VersionTLS12, tls.VersionTLS12}} {
+		config, err := translate("mysqls://u:p@h?allowPublicKeyRetrieval=false&enabledTLSProtocols=" + version)
+		must(t, err)
+		if got := [2]uint16{config.TLS.MinVersion, config.TLS.MaxVersion}; got != want {
+			t.Errorf("%s: got %x, want %x", version, got, want)
+		}
+	}
 }
 
 func TestHarmlessVariablesAreKept(t *testing.T) {

@@ -3,12 +3,14 @@ package mysql
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
+	"slices"
 	"strings"
 
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/boolean"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -25,29 +27,18 @@ const (
 )
 
 var (
-	// sslModes includes the spellings of MariaDB's connectors and libpq.
 	sslModes = map[string]sslMode{
-		"DISABLED": sslDisabled, "DISABLE": sslDisabled, "PREFERRED": sslPreferred, "PREFER": sslPreferred,
-		"REQUIRED": sslRequired, "REQUIRE": sslRequired, "VERIFY_CA": sslVerifyCA,
-		"VERIFY_IDENTITY": sslVerifyIdentity, "VERIFY_FULL": sslVerifyIdentity,
+		"DISABLED": sslDisabled, "PREFERRED": sslPreferred, "REQUIRED": sslRequired, "VERIFY_CA": sslVerifyCA, "VERIFY_IDENTITY": sslVerifyIdentity,
 	}
 	// driverModes has the values of the driver's parameter tls.
 	driverModes = map[string]sslMode{"false": sslDisabled, "preferred": sslPreferred, "skip-verify": sslRequired, "true": sslVerifyIdentity}
 )
 
 // parseSSLMode combines the scheme, ssl-mode and the driver's parameters, which must agree.
-func parseSSLMode(u *driver.URL, config *client.Config) sslMode {
-	const valid = "DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY"
-	for _, name := range []string{"ssl", "useSSL", "requireSSL", "verifyServerCertificate", "sslaccept"} {
-		if u.Has(name) {
-			u.Mistake("parameter %q is not supported: write ssl-mode=%s", name, valid)
-		}
-	}
-	name := spelling(u, "ssl-mode", "ssl_mode", "sslmode", "sslMode")
-	mode, known := sslModes[strings.ToUpper(strings.ReplaceAll(u.Str(name, ""), "-", "_"))]
-	if u.Has(name) && !known {
-		u.Mistake("parameter %q must be %s", name, valid)
-	}
+func parseSSLMode(u *driver.URL, s urlparam.Settings, config *client.Config) sslMode {
+	name := s.Name("ssl-mode")
+	u.Str(name, "") // so that u.Check suggests it
+	mode, known := sslModes[s.Value("ssl-mode")]
 	if strings.HasPrefix(u.Scheme, "mysqls") {
 		if known && mode != sslVerifyIdentity {
 			u.Mistake("mysqls:// always verifies the server: use mysql:// with parameter %q", name)
@@ -65,16 +56,61 @@ func parseSSLMode(u *driver.URL, config *client.Config) sslMode {
 	return mode
 }
 
-func configureTLS(u *driver.URL, config *client.Config) {
-	mode := parseSSLMode(u, config)
-	ca, cert, key := spelling(u, "ca", "ssl-ca", "ssl_ca"), spelling(u, "cert", "ssl-cert", "ssl_cert"), spelling(u, "key", "ssl-key", "ssl_key")
+// sslSwitches has the modes that fit each of the switches which other clients have instead.
+var sslSwitches = []struct {
+	setting, value string
+	least, most    sslMode
+}{
+	{"ssl", "false", sslDisabled, sslDisabled},
+	{"ssl", "true", sslRequired, sslVerifyIdentity},
+	{"ssl", "unverified", sslRequired, sslRequired},
+	{"ssl", "verified", sslVerifyIdentity, sslVerifyIdentity},
+	{"requireSSL", "true", sslRequired, sslVerifyIdentity},
+	{"ssl_verify_cert", "false", sslUnset, sslRequired},
+	{"ssl_verify_cert", "true", sslVerifyCA, sslVerifyIdentity},
+	{"ssl_verify_identity", "false", sslUnset, sslVerifyCA},
+	{"ssl_verify_identity", "true", sslVerifyIdentity, sslVerifyIdentity},
+}
+
+// applySSLSwitches returns the mode that fits all switches, and mode itself if that is set.
+func applySSLSwitches(u *driver.URL, s urlparam.Settings, config *client.Config, mode sslMode) sslMode {
+	least, most := sslUnset, sslVerifyIdentity
+	if mode != sslUnset || config.TLSConfig != "" {
+		least, most = mode, mode
+	}
+	var name string
+	for _, c := range sslSwitches {
+		if s.Value(c.setting) != c.value {
+			continue
+		}
+		name, least, most = s.Name(c.setting), max(least, c.least), min(most, c.most)
+		if least > most || c.least >= sslRequired && config.AllowFallbackToPlaintext {
+			u.Mistake("parameter %q conflicts with another setting for TLS: remove both, and %s", name, writeSSLMode)
+		}
+	}
+	if least == sslRequired && most > least { // clients disagree on the default
+		u.Mistake("parameter %q does not say whether to verify the server: add ssl-mode=VERIFY_IDENTITY, VERIFY_CA or REQUIRED", name)
+	}
+	return least
+}
+
+func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
+	mode := applySSLSwitches(u, s, config, parseSSLMode(u, s, config))
+	ca, cert, key := s.Name("ca"), s.Name("cert"), s.Name("key")
+	if cert == "sslcert" && !s.Has("key") && !s.Has("ca") { // Prisma's name for the CA
+		ca, cert = cert, "cert"
+	}
 	if mode < sslPreferred {
 		if cmp.Or(u.Str(ca, ""), u.Str(cert, ""), u.Str(key, "")) != "" {
 			u.Mistake("%s, %s and %s require TLS: use mysqls://, or set ssl-mode", ca, cert, key)
 		}
+		if s.Has("tls-version") && mode != sslDisabled {
+			u.Mistake("parameter %q requires TLS: use mysqls://, or set ssl-mode", s.Name("tls-version"))
+		}
 		return
 	}
 	config.TLS = urltls.Files(u, ca, cert, key)
+	limitTLSVersions(u, s, config.TLS)
 	config.AllowFallbackToPlaintext = config.AllowFallbackToPlaintext || mode == sslPreferred
 	if config.Net == "unix" {
 		config.TLS.ServerName = "localhost"
@@ -83,19 +119,32 @@ func configureTLS(u *driver.URL, config *client.Config) {
 		return
 	}
 	config.TLS.InsecureSkipVerify = true
-	if roots := config.TLS.RootCAs; mode == sslVerifyCA || roots != nil { // a CA is never ignored
-		config.TLS.VerifyConnection = func(state tls.ConnectionState) error { return verifyChain(state.PeerCertificates, roots) }
+	if mode == sslVerifyCA || config.TLS.RootCAs != nil { // a CA is never ignored
+		urltls.VerifyChainOnly(config.TLS)
 	}
 }
 
-// verifyChain verifies a server's certificate, but not its host name.
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
-	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, cert := range chain[1:] {
-		options.Intermediates.AddCert(cert)
+func limitTLSVersions(u *driver.URL, s urlparam.Settings, config *tls.Config) {
+	versions := strings.Split(strings.ToLower(s.Value("tls-version")), ",")
+	switch v12, v13 := slices.Contains(versions, "tlsv1.2"), slices.Contains(versions, "tlsv1.3"); {
+	case !s.Has("tls-version"), v12 && v13:
+	case v12:
+		config.MaxVersion = tls.VersionTLS12
+	case v13:
+		config.MinVersion = tls.VersionTLS13
+	default:
+		u.Mistake("parameter %q must include TLSv1.2 or TLSv1.3", s.Name("tls-version"))
 	}
-	if _, err := chain[0].Verify(options); err != nil {
-		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+}
+
+// checkKeyRetrieval refuses allowPublicKeyRetrieval=false where the driver would encrypt the
+// password with any key that the server sends.
+func checkKeyRetrieval(u *driver.URL, s urlparam.Settings, config *client.Config) {
+	encrypted := (config.TLS != nil || config.TLSConfig != "" && config.TLSConfig != "false") && !config.AllowFallbackToPlaintext
+	if encrypted || config.Net == "unix" || config.ServerPubKey != "" || config.Passwd == "" {
+		return
 	}
-	return nil
+	if allowed, ok := boolean.Parse(s.Value("allowPublicKeyRetrieval")); ok && !allowed {
+		u.Mistake("allowPublicKeyRetrieval=false cannot be enforced without TLS: use mysqls://, set ssl-mode=REQUIRED, or remove it")
+	}
 }

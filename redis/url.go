@@ -10,9 +10,19 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 )
 
 func init() { driver.Register(open, "redis", "rediss", "valkey", "valkeys", "unix") }
+
+// spellings has the names of rueidis, Lettuce and Symfony for Sentinels and Clusters.
+var spellings = urlparam.Table{
+	urlparam.Alias("sentinel", "master_set sentinelMasterId"),
+	urlparam.Secret("sentinel_user", "sentinel_username sentinelUsername"),
+	urlparam.Secret("sentinel_password", "sentinelPassword"),
+	urlparam.Refuse("redis_sentinel sentinel_master service_name", "write sentinel=NAME"),
+	urlparam.RefuseUnless("redis_cluster", "false", "write cluster=true"),
+}
 
 // address is what a URL says about the server, besides Options.
 type address struct {
@@ -84,10 +94,11 @@ func parseAddress(u *driver.URL) address {
 			server.Hosts = append(slices.Clip(server.Hosts), addr)
 		}
 	}
-	a := address{Access: redisconn.ParseAccess(&server, secure), master: u.Str("sentinel", ""), addrs: server.Addrs("6379")}
+	s := spellings.Read(u)
+	a := address{Access: redisconn.ParseAccess(&server, secure), master: u.Str(s.Name("sentinel"), ""), addrs: server.Addrs("6379")}
 	var user, password string
 	if u.Has("master_name") { // go-redis' form, with its default port
-		if a.master = u.Str("master_name", ""); a.master == "" || u.Has("sentinel") {
+		if a.master = u.Str("master_name", ""); a.master == "" || s.Has("sentinel") {
 			u.Mistake("give either sentinel=NAME or master_name=NAME")
 		}
 		user = u.User
@@ -95,7 +106,7 @@ func parseAddress(u *driver.URL) address {
 	} else if a.master != "" {
 		a.addrs = server.Addrs("26379")
 	}
-	a.sentinelUser, a.sentinelPassword = redisconn.Merge(u, "sentinel_user", user), redisconn.Merge(u, "sentinel_password", password)
+	a.sentinelUser, a.sentinelPassword = redisconn.Merge(u, s.Name("sentinel_user"), user), redisconn.Merge(u, s.Name("sentinel_password"), password)
 	a.cluster = u.Bool("cluster", len(a.addrs) > 1 && a.master == "")
 	if a.Unix = socket != ""; a.Unix {
 		a.addrs = append(a.addrs, socket)
@@ -109,6 +120,8 @@ func parseAddress(u *driver.URL) address {
 		u.Mistake("sentinel and cluster are mutually exclusive")
 	case a.master == "" && (a.sentinelUser != "" || a.sentinelPassword != ""):
 		u.Mistake("sentinel_user and sentinel_password require sentinel=NAME with the master's name")
+	case a.sentinelUser != "" && a.sentinelPassword == "" && u.Has("sentinel_auth_empty_password") && u.Bool("sentinel_auth_empty_password", false):
+		u.Mistake("sentinel_auth_empty_password is not supported: for a user with nopass, give any sentinel_password")
 	case a.master == "" && !a.cluster && len(a.addrs) > 1:
 		u.Mistake("several hosts require cluster=true, or sentinel=NAME for Sentinels")
 	case a.cluster && a.DB != 0:

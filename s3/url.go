@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"path"
 	"regexp"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -28,8 +30,18 @@ var (
 )
 
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o := Options{Folder: u.Path, Prefix: u.Str("prefix", ""), SSEType: u.Str("ssetype", ""), KMSKeyID: u.Str("kmskeyid", "")}
-	if u.Has("ssetype") && o.SSEType == "" || u.Has("kmskeyid") && o.KMSKeyID == "" { // an unfilled variable must not select the default
+	b, err := bucketFromURL(ctx, u)
+	if err != nil {
+		return nil, err
+	}
+	return newStore(ctx, b)
+}
+
+// bucketFromURL sends no request.
+func bucketFromURL(ctx context.Context, u *driver.URL) (*bucket, error) {
+	s := spellings.Read(u)
+	o := Options{Folder: u.Path, Prefix: u.Str("prefix", ""), SSEType: u.Str(s.Name("ssetype"), ""), KMSKeyID: u.Str(s.Name("kmskeyid"), "")}
+	if s.Has("ssetype") && o.SSEType == "" || s.Has("kmskeyid") && o.KMSKeyID == "" { // an unfilled variable must not select the default
 		u.Mistake(`parameters "ssetype" and "kmskeyid" must not be empty`)
 	}
 	if len(u.Hosts) == 1 && bucketName.MatchString(u.Hosts[0]) {
@@ -37,8 +49,8 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	} else {
 		u.Mistake("expected s3://bucket/folder; a server's address goes into ?endpoint=https://host:port")
 	}
-	endpoint, region, pathStyle := u.Str("endpoint", ""), u.Str("region", ""), u.Bool("path_style", true)
-	if u.Has("endpoint") && !isEndpoint(endpoint) { // an unfilled variable must not select Amazon
+	endpoint, region, pathStyle := readEndpoint(u, s), u.Str(s.Name("region"), ""), u.Bool("path_style", !s.Off("path_style"))
+	if s.Has("endpoint") && !isEndpoint(endpoint) { // an unfilled variable must not select Amazon
 		u.Mistake(`parameter "endpoint" must have the form https://host:port or http://host:port`)
 	}
 	if address, err := url.Parse(endpoint); err == nil && path.Base(address.Path) == o.Bucket { // it would become part of the folder
@@ -48,14 +60,14 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		u.Mistake(`parameter "region" must be a name such as eu-west-1`)
 	}
 	load := []func(*config.LoadOptions) error{
-		config.WithRegion(region), config.WithSharedConfigProfile(u.Str("profile", "")), config.WithLogger(logging.Nop{}),
+		config.WithRegion(region), config.WithSharedConfigProfile(u.Str(s.Name("profile"), "")), config.WithLogger(logging.Nop{}),
 	}
 	if secret, hasSecret := u.Password(); u.User != "" && secret != "" {
 		load = append(load, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(u.User, secret, "")))
 	} else if u.User != "" || hasSecret {
 		u.Mistake("expected s3://ACCESS_KEY:SECRET@bucket, or s3://bucket for the usual credentials of the AWS SDK")
 	}
-	tls := urltls.Files(u, "ca", "cert", "key")
+	tls := urltls.Files(u, s.Name("ca"), s.Name("cert"), s.Name("key"))
 	if err := cmp.Or(u.Check(), o.check()); err != nil {
 		return nil, err
 	}
@@ -67,13 +79,16 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if endpoint != "" {
 		client.BaseEndpoint = &endpoint
 	}
+	if err := configureEndpoint(&client, s); err != nil {
+		return nil, err
+	}
 	switch {
 	case aws.ToString(client.BaseEndpoint) != "":
 		client.Region, client.UsePathStyle = cmp.Or(client.Region, "us-east-1"), pathStyle
 	case client.Region == "":
 		return nil, fmt.Errorf("%w: no region: add ?region=NAME or set AWS_REGION; for another server than Amazon's, add ?endpoint=https://host:port", lock.ErrInvalid)
 	default:
-		client.UsePathStyle = pathStyle && u.Has("path_style")
+		client.UsePathStyle = pathStyle && s.Has("path_style")
 	}
 	buildable, ok := client.HTTPClient.(*awshttp.BuildableClient) // it has the CA of AWS_CA_BUNDLE
 	if !ok {
@@ -84,7 +99,49 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	transport.TLSClientConfig, client.HTTPClient = tls, c
 	b := newBucket(client, o)
 	c.connect(b, transport)
-	return newStore(ctx, b)
+	return b, nil
+}
+
+// readEndpoint adds the scheme if a switch such as disable_https gives it.
+func readEndpoint(u *driver.URL, s urlparam.Settings) string {
+	endpoint := u.Str(s.Name("endpoint"), "")
+	switch {
+	case endpoint == "" || strings.Contains(endpoint, "://"):
+	case s.On("tls"):
+		endpoint = "https://" + endpoint
+	case s.Off("tls"):
+		endpoint = "http://" + endpoint
+	}
+	if isPlainHTTP(endpoint) && cmp.Or(s.Value("ca"), s.Value("cert")) != "" {
+		u.Mistake("ca, cert and key require TLS: use endpoint=https://host:port")
+	}
+	return endpoint
+}
+
+func isPlainHTTP(endpoint string) bool {
+	return strings.HasPrefix(strings.ToLower(endpoint), "http://")
+}
+
+// configureEndpoint applies the switches for the client's endpoint, which may come from the environment.
+func configureEndpoint(client *awss3.Options, s urlparam.Settings) error {
+	endpoint := aws.ToString(client.BaseEndpoint)
+	if s.Has("tls") && s.Off("tls") != isPlainHTTP(endpoint) {
+		return fmt.Errorf("%w: URL: parameter %q conflicts with the endpoint: write only endpoint=https://host:port, or http:// for no TLS", lock.ErrInvalid, s.Name("tls"))
+	}
+	if endpoint != "" && (s.On("fips") || s.On("dualstack")) {
+		return fmt.Errorf("%w: URL: fips and dualstack select an endpoint of Amazon's: remove them, or the endpoint", lock.ErrInvalid)
+	}
+	if s.On("fips") {
+		client.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateEnabled
+	} else if s.Off("fips") {
+		client.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled
+	}
+	if s.On("dualstack") {
+		client.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
+	} else if s.Off("dualstack") {
+		client.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateDisabled
+	}
+	return nil
 }
 
 func isEndpoint(endpoint string) bool {

@@ -9,10 +9,22 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 func init() { driver.Register(open, "zookeeper", "zookeepers", "zk") }
+
+// foreign has the settings of Curator, Kazoo, Dubbo and other clients.
+var foreign = urlparam.Table{
+	urlparam.Ignore("connect_timeout connection_timeout connection_timeout_ms max_retries base_sleep_time_ms randomize_hosts"),
+	urlparam.Refuse("timeout session session_timeout session_timeout_ms", "the session timeout is the TTL, as in ttl=30s"),
+	urlparam.Refuse("tickTime", "write tick with a unit, as in tick=2s"),
+	urlparam.Refuse("chroot namespace", "write prefix=NAME"),
+	urlparam.Refuse("user username password auth auth_data digest backup", "write zookeeper://user:password@h1:2181,h2:2181, or zookeepers:// for TLS"),
+	urlparam.RefuseUnless("sasl*", "false", "log in with user:password@ before the hosts, or with cert and key"),
+	urlparam.RefuseUnless("read_only canBeReadOnly", "false", "locks need a server with a quorum"),
+}
 
 // open returns the store of a URL: see the package comment.
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
@@ -28,6 +40,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 }
 
 func parseOptions(u *driver.URL) (Options, error) {
+	foreign.Read(u)
 	o := Options{Prefix: cmp.Or(u.Str("prefix", ""), u.Path), Tick: u.Duration("tick", defaultTick), User: u.User, TLS: urltls.Config(u, "zookeepers")}
 	o.Password, _ = u.Password()
 	acl := u.Choice("acl", "", "open", "creator")

@@ -1,11 +1,14 @@
 package pgurl
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 // suggested are passed to pgx, and listed in the error for an unknown parameter.
@@ -36,40 +39,57 @@ var (
 		default_transaction_deferrable plan_cache_mode exit_on_error extra_float_digits role`)
 )
 
-// ignoredNumbers and ignored tune other clients, and affect neither security nor the choice
-// of the database.
-var (
-	ignoredNumbers = slices.Concat(
-		strings.Fields("keepalives keepalives_idle keepalives_interval keepalives_count sslcompression"),                                         // libpq
-		strings.Fields("connection_limit pool_timeout socket_timeout statement_cache_size max_connection_lifetime max_idle_connection_lifetime"), // Prisma
-		strings.Fields("prepared_statement_cache_size prepare_threshold command_timeout pool"),                                                   // SQLAlchemy's drivers, Rails
-		strings.Fields("prepareThreshold connectTimeout loginTimeout socketTimeout"),                                                             // JDBC
-	)
-	ignored = slices.Concat(
-		strings.Fields("fallback_application_name load_balance_hosts gsslib gssdelegation"),                            // libpq
-		strings.Fields("binary_parameters disable_prepared_binary_result prefer_simple_protocol statement_cache_mode"), // lib/pq, pgx 4
-		strings.Fields("schema pgbouncer supa workaround uselibpqcompat"),                                              // Prisma, Supabase, node-postgres
-		strings.Fields("async_fallback encoding reconnect charset serverVersion"),                                      // SQLAlchemy, Rails, Doctrine
-		strings.Fields("currentSchema ApplicationName tcpKeepAlive reWriteBatchedInserts stringtype"),                  // JDBC
-	)
+// spellings has the settings of other clients that select the server or affect security.
+var spellings = append(urltls.Spellings("sslrootcert", "sslcert", "sslkey"),
+	urlparam.Alias("user", "username"),
+	urlparam.Alias("sslmode", ""),
+	urlparam.Alias("sslnegotiation", ""),
+	urlparam.Alias("channel_binding", ""),
+	urlparam.Alias("require_auth", ""),
+	urlparam.Alias("target_session_attrs", ""),
+	urlparam.Translate("target_session_attrs", "targetServerType", "primary=primary master=primary preferprimary=primary any=any").
+		Otherwise("use target_session_attrs=primary"),
+
+	urlparam.RefuseUnless("gssencmode", "disable prefer allow", "pgx has no GSSAPI encryption, so use one of: disable, prefer"),
+	urlparam.Refuse("requirepeer", "pgx does not check the owner of a socket"),
+	urlparam.RefuseUnless("replication", "false", "locks need an ordinary connection"),
+	urlparam.Refuse("sslfactory* sslhostnameverifier sslinline useSSL tls trustServerCertificate "+urltls.SkipVerifyNames+" "+urltls.VerifyNames,
+		"use sslmode and sslrootcert"),
+	urlparam.Refuse("socket socketPath socket_dir unix_socket socketFactory cloudSqlInstance", "write host=/directory for a Unix socket"),
+	urlparam.Refuse("endpoint project", "write options=endpoint%3DNAME"),
+	urlparam.Refuse("schema_search_path", "write search_path"),
 )
 
-// unsupported has the remedies for parameters that it would be unsafe to ignore.
-var unsupported = map[string]string{
-	"sslcrl":           "pgx does not check revocation lists",
-	"sslcrldir":        "pgx does not check revocation lists",
-	"requirepeer":      "pgx does not check the owner of a socket",
-	"replication":      "locks need an ordinary connection",
-	"sslidentity":      "use sslcert and sslkey with PEM files",
-	"sslfactory":       "use sslmode and sslrootcert",
-	"targetServerType": "use target_session_attrs=primary",
+// ignored has the reserved settings, and those that tune other clients.
+var ignored = urlparam.Table{
+	urlparam.IgnoreNumber(strings.Join(reservedTimeouts, " ")),
+	urlparam.Ignore(strings.Join(reservedSettings, " ")),
+
+	urlparam.IgnoreNumber("keepalives keepalives_idle keepalives_interval keepalives_count sslcompression"),                                         // libpq
+	urlparam.IgnoreNumber("connection_limit pool_timeout socket_timeout statement_cache_size max_connection_lifetime max_idle_connection_lifetime"), // Prisma
+	urlparam.IgnoreNumber("prepared_statement_cache_size prepare_threshold command_timeout pool"),                                                   // SQLAlchemy's drivers, Rails
+	urlparam.IgnoreNumber("connectTimeout loginTimeout"),                                                                                            // JDBC
+
+	urlparam.Ignore("fallback_application_name load_balance_hosts gsslib gssdelegation"),                            // libpq
+	urlparam.Ignore("binary_parameters disable_prepared_binary_result prefer_simple_protocol statement_cache_mode"), // lib/pq, pgx 4
+	urlparam.Ignore("timeout dial_timeout read_timeout write_timeout"),                                              // bun
+	urlparam.Ignore("x-migrations-table* x-statement-timeout x-multi-statement* x-lock-strategy x-lock-table"),      // golang-migrate
+	urlparam.Ignore("schema pgbouncer supa workaround pool_mode"),                                                   // Prisma, Supabase
+	urlparam.Ignore(`uselibpqcompat query_timeout connectionTimeoutMillis idleTimeoutMillis keepAlive keepAliveInitialDelayMillis
+		max min max_lifetime prepare fetch_types`), // Node.js
+	urlparam.Ignore(`async_fallback pool_size max_overflow pool_recycle pool_pre_ping min_size max_size max_queries
+		max_cached_statement_lifetime max_inactive_connection_lifetime conn_max_age conn_health_checks atomic_requests`), // Python
+	urlparam.Ignore(`encoding reconnect checkout_timeout idle_timeout reaping_frequency prepared_statements statement_limit
+		advisory_locks min_messages charset serverVersion`), // Rails, Doctrine
+	urlparam.Ignore(`currentSchema ApplicationName tcpKeepAlive tcpNoDelay reWriteBatchedInserts stringtype assumeMinServerVersion
+		autosave cleanupSavepoints binaryTransfer* cancelSignalTimeout defaultRowFetchSize hostRecheckSeconds loggerLevel
+		logServerErrorDetail logUnclosedConnections preferQueryMode preparedStatementCache* receiveBufferSize sendBufferSize
+		sslResponseTimeout useUnicode characterEncoding`), // JDBC
 }
 
-var numberWithUnit = regexp.MustCompile(`^-?\d+(\.\d+)? ?(us|ms|s|min|h|d)?$`)
-
-func (s *Settings) readParameters(u *driver.URL) {
+func (s *Settings) readParameters(u *driver.URL, spelled urlparam.Settings) {
 	for _, name := range suggested {
-		s.set(name, u.Str(name, ""))
+		s.set(name, cmp.Or(spelled.Value(name), u.Str(name, "")))
 	}
 	for _, name := range u.Unread() {
 		switch setting := strings.ToLower(name); {
@@ -77,18 +97,9 @@ func (s *Settings) readParameters(u *driver.URL) {
 			s.set(name, filterOptions(u.Secret(name)))
 		case slices.Contains(pgxParameters, name), slices.Contains(serverSettings, setting):
 			s.set(setting, u.Str(name, ""))
-		case slices.Contains(reservedTimeouts, setting), slices.Contains(ignoredNumbers, name):
-			if !numberWithUnit.MatchString(u.Str(name, "")) {
-				u.Mistake("parameter %q must be a number", name)
-			}
-		case slices.Contains(reservedSettings, setting), slices.Contains(ignored, name):
-			u.Str(name, "")
-		case name == "gssencmode": // pgx has no GSSAPI encryption
-			u.Choice(name, "", "disable", "prefer")
-		case unsupported[name] != "":
-			u.Mistake("parameter %q is not supported: %s", name, unsupported[name])
 		}
 	}
+	ignored.Read(u)
 }
 
 // option matches one argument in options, and captures the name if it is a setting.

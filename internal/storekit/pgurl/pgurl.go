@@ -33,19 +33,20 @@ type Settings struct {
 // unread. The caller must call u.Check before it uses the result.
 func Read(u *driver.URL) *Settings {
 	s := &Settings{keywords: make(map[string]string)}
+	spelled := spellings.Read(u)
 	s.password, _ = u.Password()
 	if u.Has("password") {
 		s.password = cmp.Or(u.Secret("password"), s.password)
 	}
 	s.set("sslpassword", u.Secret("sslpassword"))
-	s.set("user", cmp.Or(optional(u, "user"), u.User))
+	s.set("user", cmp.Or(spelled.Value("user"), u.User))
 	s.set("dbname", cmp.Or(optional(u, "dbname"), u.Path))
 	if database := optional(u, "database"); database != "" && u.Has("dbname") {
 		u.Mistake(`parameters "database" and "dbname" conflict: use only dbname`)
 	} else {
 		s.set("dbname", database)
 	}
-	s.readParameters(u)
+	s.readParameters(u, spelled)
 	s.readAddress(u)
 	s.readTLS(u)
 	return s

@@ -99,6 +99,16 @@ func TestConfig_NeonURL_RequiresChannelBinding(t *testing.T) {
 	}
 }
 
+func TestConfig_JDBCSpellings_ReachPgx(t *testing.T) {
+	c, err := configOf("postgres://h/d?username=u&channelBinding=require&requireAuth=scram-sha-256&targetServerType=master")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c.User != "u" || c.ChannelBinding != "require" || c.RequireAuth != "scram-sha-256" || c.ValidateConnect == nil {
+		t.Errorf("got %+v", c)
+	}
+}
+
 func TestConfig_AuthenticationSettings_ReachPgx(t *testing.T) {
 	t.Setenv("PGCHANNELBINDING", "require")
 	c, err := configOf("postgres://h/d?sslmode=require&require_auth=scram-sha-256&sslcertmode=disable")
@@ -144,7 +154,7 @@ func FuzzConfig(f *testing.F) {
 	f.Add("h/d?options=-c%20a=b%5C&port=1,2")
 	f.Add("%2Fdir:6/d'?hostaddr=::1,::1&ssl=1")
 	f.Add("/d?pool_max_conns=%5C'&host=a,b")
-	readsFile := regexp.MustCompile("file|cert|key|service")
+	readsFile := regexp.MustCompile("(?i)file|ca|cert|key|service")
 	f.Fuzz(func(t *testing.T, rest string) {
 		const secret = "S3CR3T"
 		if strings.Contains(rest, secret) || readsFile.MatchString(rest) || !strings.Contains(rest, "?") {

@@ -2,17 +2,22 @@ package pgurl
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/boolean"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -20,7 +25,11 @@ import (
 var sslModes = []string{"disable", "allow", "prefer", "require", "verify-ca", "verify-full"}
 
 // sslModeAliases are other clients' values.
-var sslModeAliases = map[string]string{"true": "require", "1": "require", "no-verify": "require", "false": "disable", "0": "disable"}
+var sslModeAliases = map[string]string{
+	"true": "require", "required": "require", "no-verify": "require", "false": "disable", "disabled": "disable", "preferred": "prefer",
+	"verifyca": "verify-ca", "verifyfull": "verify-full", "verify-identity": "verify-full",
+	`{"rejectunauthorized":true}`: "verify-full", `{"rejectunauthorized":false}`: "require",
+}
 
 var tlsVersions = map[string]uint16{"TLSv1": tls.VersionTLS10, "TLSv1.1": tls.VersionTLS11, "TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
 
@@ -34,6 +43,10 @@ func (s *Settings) readTLS(u *driver.URL) {
 	}
 	strongest := -1
 	raise := func(name, mode string) {
+		mode = strings.ReplaceAll(strings.ToLower(mode), "_", "-")
+		if on, ok := boolean.Parse(mode); ok {
+			mode = strconv.FormatBool(on)
+		}
 		level := slices.Index(sslModes, cmp.Or(sslModeAliases[mode], mode))
 		if level < 0 && mode != "" {
 			u.Mistake("parameter %q must be one of: %s", name, strings.Join(sslModes, ", "))
@@ -42,7 +55,7 @@ func (s *Settings) readTLS(u *driver.URL) {
 	}
 	raise("sslmode", s.keywords["sslmode"])
 	raise("ssl", optional(u, "ssl"))
-	if choice("requiressl", "0", "1") == "1" {
+	if u.Has("requiressl") && u.Bool("requiressl", false) {
 		raise("requiressl", "require")
 	}
 	if choice("sslaccept", "strict", "accept_invalid_certs") == "strict" { // Prisma
@@ -74,7 +87,7 @@ func requiresUnverifiedTLS(config *pgconn.Config) bool {
 }
 
 func (s *Settings) configureTLS(config *pgconn.Config) error {
-	all, _ := tlsConfigs(config)
+	all, plaintext := tlsConfigs(config)
 	if len(all) == 0 {
 		return nil
 	}
@@ -91,5 +104,32 @@ func (s *Settings) configureTLS(config *pgconn.Config) error {
 	for _, c := range all {
 		c.RootCAs, c.MinVersion, c.MaxVersion = roots, max(s.minTLS, tls.VersionTLS12), s.maxTLS
 	}
+	if plaintext && s.keywords["sslrootcert"] != "" {
+		verifyOptionalTLS(config, all)
+	}
 	return nil
+}
+
+// verifyOptionalTLS checks the CA with sslmode=prefer and allow, where pgx ignores it. A server
+// without TLS is still accepted, but a wrong certificate does not lead to a login without TLS.
+func verifyOptionalTLS(config *pgconn.Config, all []*tls.Config) {
+	var untrusted atomic.Pointer[error]
+	for _, c := range all {
+		urltls.VerifyChainOnly(c)
+		verify := c.VerifyConnection
+		c.VerifyConnection = func(state tls.ConnectionState) error {
+			err := verify(state)
+			if err != nil {
+				untrusted.Store(&err)
+			}
+			return err
+		}
+	}
+	config.AfterNetConnect = func(_ context.Context, _ *pgconn.Config, conn net.Conn) (net.Conn, error) {
+		_, secure := conn.(*tls.Conn)
+		if err := untrusted.Load(); err != nil && !secure {
+			return conn, *err // pgx closes it
+		}
+		return conn, nil
+	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -33,10 +34,16 @@ type Access struct {
 }
 
 // ParseAccess reads the URL's user and path, the parameters ca, cert and key, and those of
-// go-redis but addr and master_name. secure is the scheme with TLS.
+// other clients but addr and master_name. secure is the scheme with TLS.
 func ParseAccess(u *driver.URL, secure string) Access {
+	s := spellings.Read(u)
+	for _, name := range []string{"ssl", "tls"} { // beside the scheme with TLS, any value but false will do
+		if u.Scheme == secure && u.Has(name) && strings.EqualFold(u.Str(name, ""), "false") {
+			u.Mistake("parameter %q conflicts with the scheme: use %s:// without TLS", name, strings.TrimSuffix(secure, "s"))
+		}
+	}
 	a := Access{PoolSize: u.Int("pool_size", 0, 1, maxPoolSize), TLS: urltls.Config(u, secure), Plain: strings.TrimSuffix(secure, "s")}
-	a.parseCredentials(u)
+	a.parseCredentials(u, s)
 	if u.Path != "" {
 		db, err := strconv.ParseUint(u.Path, 10, 31)
 		if err != nil || u.Path != strconv.FormatUint(db, 10) {
@@ -44,13 +51,16 @@ func ParseAccess(u *driver.URL, secure string) Access {
 		}
 		a.DB = int(db) // 31 bits
 	}
-	a.parseClientParams(u)
+	a.parseClientParams(u, s)
+	a.tuning.ClientName = s.Value("client_name")
+	foreignTuning.Read(u)
 	if a.TLS != nil {
 		for _, addr := range u.Addrs("0") {
 			host, _, _ := net.SplitHostPort(addr)
 			a.hosts = append(a.hosts, host)
 		}
 	}
+	a.configureVerification(u, s)
 	if a.User != "" && a.Password == "" {
 		u.Mistake("user without a password: write %s://user:password@host, or :password@host for the default user", u.Scheme)
 	}
@@ -59,13 +69,13 @@ func ParseAccess(u *driver.URL, secure string) Access {
 
 // parseCredentials reads the server's user and password. With master_name, go-redis takes the
 // part before the @ for the Sentinels'.
-func (a *Access) parseCredentials(u *driver.URL) {
+func (a *Access) parseCredentials(u *driver.URL, s urlparam.Settings) {
 	if !u.Has("master_name") {
 		a.User = u.User
 		a.Password, _ = u.Password()
 	}
-	if u.Has("username") || u.Has("password") {
-		a.User, a.Password = Merge(u, "username", a.User), Merge(u, "password", a.Password)
+	if s.Has("username") || s.Has("password") {
+		a.User, a.Password = Merge(u, s.Name("username"), a.User), Merge(u, s.Name("password"), a.Password)
 	}
 }
 
@@ -79,21 +89,16 @@ func Merge(u *driver.URL, param, userinfo string) string {
 }
 
 // parseClientParams hands go-redis the parameters that it knows. Others stay unread for u.Check.
-func (a *Access) parseClientParams(u *driver.URL) {
+func (a *Access) parseClientParams(u *driver.URL, s urlparam.Settings) {
 	if u.Has("protocol") {
-		u.Choice("protocol", "2", "2", "3")
+		u.Choice("protocol", "2", "2", "3", "resp2", "resp3")
 	}
-	if u.Has("db") {
-		db := u.Int("db", a.DB, 0, 1<<31-1)
+	if s.Has("db") {
+		db := u.Int(s.Name("db"), a.DB, 0, 1<<31-1)
 		if u.Path != "" && db != a.DB {
-			u.Mistake("parameter %q conflicts with the database in the path: remove one", "db")
+			u.Mistake("parameter %q conflicts with the database in the path: remove one", s.Name("db"))
 		}
 		a.DB = db
-	}
-	for _, name := range []string{"ssl", "tls"} { // of other clients
-		if u.Has(name) && strings.EqualFold(u.Str(name, ""), "false") != (a.TLS == nil) {
-			u.Mistake("parameter %q conflicts with the scheme: use %ss:// for TLS, and %s:// without", name, a.Plain, a.Plain)
-		}
 	}
 	const base = "rediss://?"
 	query := url.Values{}
@@ -120,15 +125,6 @@ func (a *Access) parseClientParams(u *driver.URL) {
 	a.tuning = *o
 	if o.MaxActiveConns > 0 { // wait for a connection, where go-redis would fail a renewal
 		a.PoolSize = min(cmp.Or(a.PoolSize, maxPoolSize), o.MaxActiveConns)
-	}
-	switch {
-	case !o.TLSConfig.InsecureSkipVerify:
-	case a.TLS == nil:
-		u.Mistake("skip_verify requires TLS: use %ss://", a.Plain)
-	case a.TLS.RootCAs != nil:
-		u.Mistake("skip_verify would disable ca: remove one")
-	default:
-		a.TLS.InsecureSkipVerify = true
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"strings"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -15,14 +16,18 @@ import (
 // another scheme it returns nil, and the parameters are a mistake. The client's
 // certificate is read again for each connection, since it may have been renewed.
 func Config(u *driver.URL, secure string) *tls.Config {
-	ca, cert, key := u.Str("ca", ""), u.Str("cert", ""), u.Str("key", "")
+	s := schemeSpellings.Read(u)
+	if s.Has("tls") && s.On("tls") != (u.Scheme == secure) {
+		u.Mistake("parameter %q conflicts with the scheme: use %s:// for TLS, and %s:// without", s.Name("tls"), secure, strings.TrimSuffix(secure, "s"))
+	}
+	ca, cert, key := s.Name("ca"), s.Name("cert"), s.Name("key")
 	if u.Scheme != secure {
-		if ca != "" || cert != "" || key != "" {
-			u.Mistake("ca, cert and key require TLS: use %s://", secure)
+		if cmp.Or(u.Str(ca, ""), u.Str(cert, ""), u.Str(key, "")) != "" {
+			u.Mistake("%s, %s and %s require TLS: use %s://", ca, cert, key, secure)
 		}
 		return nil
 	}
-	return Files(u, "ca", "cert", "key")
+	return Files(u, ca, cert, key)
 }
 
 // Files is Config for parameters with the given names, whatever the scheme.
@@ -53,6 +58,24 @@ func Files(u *driver.URL, caParam, certParam, keyParam string) *tls.Config {
 		}
 	}
 	return config
+}
+
+// VerifyChainOnly makes config verify a server's certificate with its present RootCAs, but not
+// the host name.
+func VerifyChainOnly(config *tls.Config) {
+	roots := config.RootCAs
+	config.InsecureSkipVerify = true
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		chain := state.PeerCertificates
+		options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+		for _, cert := range chain[1:] {
+			options.Intermediates.AddCert(cert)
+		}
+		if _, err := chain[0].Verify(options); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+		}
+		return nil
+	}
 }
 
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
