@@ -21,6 +21,9 @@ func Detachable() Option {
 }
 
 func errNoDetach(g Guarantees) error {
+	if isPair(g) {
+		return errTicketInMove
+	}
 	return unsupported(g, "cannot keep a lock after its process has ended")
 }
 

@@ -84,6 +84,8 @@ func parseTicket(text string) (*ticket, error) {
 // checkStore refuses a ticket that another kind of store made, or one with other settings.
 func (t *ticket) checkStore(g Guarantees, d driver.Detacher) error {
 	switch {
+	case d == nil && isPair(g):
+		return errTicketInMove
 	case t.backend != g.Backend:
 		return fmt.Errorf("%w: the ticket is for another store (%s)", ErrInvalid, printable(t.backend))
 	case d == nil:
