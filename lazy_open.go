@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/strictopen"
 )
 
 const (
@@ -45,7 +46,7 @@ func openOrRetry(ctx context.Context, backend string, opts []SetupOption, open o
 		return nil, err
 	}
 	first := l.state.Load().replaced
-	l.attempts.Go(func() { l.retry(context.WithoutCancel(ctx), open) })
+	l.attempts.Go(func() { l.retry(strictopen.With(context.WithoutCancel(ctx)), open) })
 	if err := awaitFirstAttempt(ctx, first); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", backend, plain(err)), l.Close())
 	}
@@ -130,6 +131,9 @@ func (l *lazyLocker) attempt(ctx context.Context, timeout time.Duration, open op
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	opened, err := open(ctx)
+	if err != nil && ctx.Err() != nil && timeout == shortOpenTimeout {
+		return false // the long attempt finds the cause
+	}
 	if err != nil {
 		err = plain(err)
 		if isCtxError(err) {
