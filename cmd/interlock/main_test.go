@@ -332,6 +332,7 @@ func TestMistakes(t *testing.T) {
 		{"list postgres+table://user:a-secret%@127.0.0.1:1", exitMisuse, "not a lock name"},
 		{"list --url memory://x redis://user:a-secret@127.0.0.1:1", 0, ""},
 		{"list https://example.com/", exitMisuse, "missing store URL"},
+		{"list s3a://bucket/", exitMisuse, "missing store URL"},
 		{"torture", exitMisuse, "--url"},
 		{"bench", exitMisuse, "--url"},
 		{"bench x", exitMisuse, "bench --help"},

@@ -25,7 +25,7 @@ const mask = "xxxxx"
 var (
 	urlPassword = regexp.MustCompile(`(?s):/.*?(.:)(.+@)`)
 	dsnPassword = regexp.MustCompile(`(?s)(.?:)(.+@)(?:tcp\(|unix\(|/)`)
-	secretParam = regexp.MustCompile(`(?is)(password\d?\s*=|[?&;][\w.-]*(?:pass|passwd|pwd|secret[\w-]*|token|auth|authMechanismProperties)=)(.+)`)
+	secretParam = regexp.MustCompile(`(?is)(password\d?\s*=|[?&;][\w.-]*(?:pass|passwd|passphrase|customer[_-]?key|api[_-]?key|pwd|secret[\w-]*|token|auth|authMechanismProperties)=)(.+)`)
 	afterScheme = regexp.MustCompile(`(?s)(:/+|//)([^/].*)`)
 	beforeAt    = regexp.MustCompile(`(?s)(:)(.+@)`)
 )
@@ -109,8 +109,12 @@ func notURL(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	scheme, _, found := strings.Cut(driver.TrimURL(args[0]), "://")
-	if _, _, err := driver.Find(scheme + "://"); !found || err != nil {
+	u, _, err := driver.Find(scheme + "://")
+	if !found || err != nil {
 		return nil //nolint:nilerr // no store has this scheme
+	}
+	if u.Scheme != strings.ToLower(scheme) && !strings.Contains(scheme, "+") {
+		return nil // another client's scheme, such as s3a, may begin the names of existing locks
 	}
 	return misuse{cmd, errors.New("the argument is a store's URL, not a lock name: pass the store in --url or LOCK_URL (beside --url, a name may be a URL)")}
 }

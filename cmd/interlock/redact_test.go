@@ -46,7 +46,7 @@ func TestPasswordIsFoundInEveryURLForm(t *testing.T) {
 		"jdbc:mysql://h/db?user=app&password1=XZQ", "host=h password = 'XZQ'", "Server=h;Pwd=XZQ",
 		"s3://KEY:XZQ%2F+@bucket/locks", "s3://KEY:XZQ/XZQ@bucket", "s3://bucket?aws_secret_access_key=XZQ", "s3://bucket?region=r&sessionToken=XZQ",
 		"mongodb://app:XZQ@h1,h2/db", "mongodb+srv://app:XZQ@h/db", "mongodb://h/db?tls=true&tlsCertificateKeyFilePassword=XZQ",
-		"mongodb://h/db?authMechanismProperties=AWS_SESSION_TOKEN:XZQ",
+		"mongodb://h/db?authMechanismProperties=AWS_SESSION_TOKEN:XZQ", "mongodb://h/db?ssl_pem_passphrase=XZQ", "s3://bucket?sseCustomerKey=XZQ",
 	} {
 		if shown := withoutPassword(url) + urlsIn(url).redact(url) + serverOf(url); strings.Contains(shown, "XZQ") || !hasPassword(url) {
 			t.Errorf("%q is shown as %q, or passed to COMMAND", url, shown)

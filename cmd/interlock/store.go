@@ -55,6 +55,9 @@ var parameterName = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
 	endpoint kmskeyid path_style profile region ssetype
 	appName authMechanism\w* authSource collection compressors directConnection journal loadBalanced
 	m(ax|in)PoolSize readConcernLevel readPreference\w* replicaSet retry(Reads|Writes) srv[A-Z]\w+ tls[A-Z]\w+ w [a-z]\w+MS
+	amp use_path_style s3ForcePathStyle force_path_style forcePathStyle disable_https disableSSL endpoint_url
+	kms_key_id awssdk fips dualstack wtimeout master_set verifyPeer clientName virtual_host health_check_interval
+	socket_\w+ cacert tls_\w+ requireSSL verifyServerCertificate channelBinding targetServerType
 	pool_\w+ ssl\w* timeout [a-z]+(_t|T)imeout`), "|") + `)$`)
 
 // strayParameter returns a variable that is named like a URL parameter, or "". A shell reads
