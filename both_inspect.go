@@ -16,21 +16,33 @@ const secondSide = "second:"
 
 // Inspect returns the entries of both stores, since some instances may use only one.
 func (b *both) Inspect(ctx context.Context, name string) ([]Entry, error) {
-	var entries []Entry
-	seen := entryCounts{}
+	var found [2][]Entry
 	for i, s := range b.sides {
-		found, err := Inspect(ctx, s.Locker, name)
+		var err error
+		found[i], err = Inspect(ctx, s.Locker, name)
 		if err != nil {
 			return nil, b.named(i, err)
 		}
-		for _, e := range found {
-			if seen.add(i, &e) {
+	}
+	var entries []Entry
+	seen := entryCounts{}
+	for i := range found {
+		for _, e := range found[i] {
+			halfway := !e.Waits && (i == b.start || b.tie) && onlyWaits(e.Owner, found[1-i])
+			if !halfway && seen.add(i, &e) {
 				entries = append(entries, e)
 			}
 		}
 	}
 	holders := slices.DeleteFunc(slices.Clone(entries), func(e Entry) bool { return e.Waits })
 	return append(holders, slices.DeleteFunc(entries, func(e Entry) bool { return !e.Waits })...), nil
+}
+
+// onlyWaits reports whether the owner is a waiter among entries, and no holder. Its lock on the
+// other store is then only the first half of its wait.
+func onlyWaits(owner string, entries []Entry) bool {
+	i := slices.IndexFunc(entries, func(e Entry) bool { return e.Owner == owner })
+	return owner != "" && i >= 0 && entries[i].Waits // holders come first
 }
 
 // List yields the holders on both stores.
@@ -57,11 +69,32 @@ func (b *both) Revoke(ctx context.Context, e Entry) error {
 	if id, ok := strings.CutPrefix(e.ID, secondSide); ok {
 		i, e.ID = 1, id
 	}
+	second, hidden := b.secondLockOf(ctx, i, e) // first, so that it cannot be a later holder's
 	err := b.named(i, Break(ctx, b.sides[i].Locker, e))
+	if err == nil && hidden {
+		if err := Break(ctx, b.sides[1].Locker, second); !errors.Is(err, ErrReleased) {
+			return b.named(1, err)
+		}
+	}
 	if errors.Is(err, ErrReleased) {
 		return fmt.Errorf("%w: %w", driver.ErrTaken, err)
 	}
 	return err
+}
+
+// secondLockOf returns the entry on the second store that Inspect shows as one with e, an entry of
+// the given side. After releaseWithMinHold no process would free it when e is broken. It leaves
+// out a Tied store, where Break ends a whole session.
+func (b *both) secondLockOf(ctx context.Context, side int, e Entry) (Entry, bool) {
+	if side != 0 || e.Owner == "" || b.owned == nil || b.owned[1].traits.Tied {
+		return Entry{}, false
+	}
+	found, _ := Inspect(ctx, b.sides[1].Locker, e.Name) // after an error, the next Inspect shows what is left
+	found = slices.DeleteFunc(found, func(o Entry) bool { return o.Waits || o.Owner != e.Owner })
+	if len(found) != 1 {
+		return Entry{}, false
+	}
+	return found[0], true
 }
 
 // entryCounts counts the first store's holders that have no match on the second yet. The

@@ -1,7 +1,8 @@
 // Package migrate moves a running service from one lock store to another.
 //
-// During the move, [Both] holds each lock on both stores. So it excludes instances that
-// know only the old store, and instances that know only the new one:
+// During the move, each lock is held on both stores. That excludes instances that know only
+// the old store, and instances that know only the new one. A service that uses package config
+// needs no code for it: see the key second_url in the [guide]. Other programs call [Both]:
 //
 //	locker, err := migrate.Both(oldLocker, newLocker)
 //	if err != nil {
@@ -9,18 +10,17 @@
 //	}
 //	defer locker.Close() // before the other two
 //
-// A service moves in four steps. Roll out each step everywhere before
-// you begin the next, or two instances can hold the same lock:
+// First upgrade all instances, and release all tickets. Then roll out each step everywhere
+// before you begin the next, or two instances can hold the same lock:
 //
-//  1. Use Both(old, new). Fencing tokens still come from the old store.
-//  2. If your storage checks tokens, use Both(new, old, lock.TokenBase(n)), where n exceeds
-//     every token of the old store.
-//  3. If you have jobs that run once per period, wait until each has succeeded once, so that
-//     the new store has its record.
-//  4. Use the new store alone, with lock.TokenBase(n) if you chose one.
+//  1. Use Both(old, new). Fencing tokens still come from the old store. If your storage checks
+//     them, open the new store with a token_base that exceeds every token of the old one.
+//  2. Use Both(new, old). Tokens now come from the new store, plus its base. Afterwards, run
+//     "interlock copy-records" for the jobs that run once per period.
+//  3. Use the new store alone, with the same token_base.
 //
-// While Both is in use, no lock is granted if either store is down. The [guide] says how to
-// choose n.
+// While Both is in use, no lock is granted if either store is down. The guide says how to
+// choose the base, and how to go back.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/migrating.md
 package migrate
@@ -37,7 +37,8 @@ import "github.com/interlock-go/lock"
 //
 // Pass options such as TTL and MinHold to Both, which does not inherit them from the two
 // Lockers. Do not set MinHold on those two: it would keep the first lock even when Both
-// gives it up because the second is held.
+// gives it up because the second is held. A TokenBase of Both is added to that of the first
+// Locker, so set only one of them.
 //
 // Closing the returned Locker releases its locks and waits until MinHold is over. It leaves
 // the two Lockers open. Close them only when no work runs under the locks any more, because
@@ -54,7 +55,8 @@ import "github.com/interlock-go/lock"
 //   - Slot numbers come from the first argument. While instances use both orders, the limit
 //     of a semaphore holds, but two holders may have the same number.
 //   - Package once keeps its records on both stores, or on the one that can, and the later
-//     record counts. Let every job succeed once before you drop the old store.
+//     record counts. Before you drop the old store, let every job succeed once, or copy its
+//     record with "interlock copy-records".
 //   - A lock cannot be detached.
 //   - Every Handle has a deadline. But on a store whose locks do not expire (see
 //     Guarantees.Ends), the name stays locked after that deadline.
