@@ -208,6 +208,9 @@ func (b *both) named(i int, err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		err = inner
 	}
+	if inner := errors.Unwrap(err); inner != nil && strings.HasSuffix(err.Error(), ": retrying in the background") {
+		err = inner // the outer Locker says that too
+	}
 	return fmt.Errorf("%s: %w", b.sideName(i), err)
 }
 

@@ -118,7 +118,7 @@ func TestOpenRefusesBeforeDialling(t *testing.T) {
 		{"grace=5", `parameter "grace"`},
 		{"max_hold=0s", `parameter "max_hold"`},
 		{"min_hold=x", `parameter "min_hold"`},
-		{"renew=1", `parameter "renew"`},
+		{"renew=perhaps", `parameter "renew"`},
 		{"token_base=-1", `parameter "token_base"`},
 		{"token_base=9223372036854775808", `parameter "token_base"`},
 		{"owner=" + strings.Repeat("o", MaxOwnerLen+1), `parameter "owner"`},
