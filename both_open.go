@@ -43,12 +43,6 @@ type moveURL struct {
 	store  string        // see storePart; it may have secrets
 }
 
-// checkBoth finds the mistakes in the arguments of openBoth that need no connection.
-func checkBoth(url, second string, opts []SetupOption) error {
-	_, err := parseMove(url, second, opts)
-	return err
-}
-
 // openBoth is Open for a move: the Locker holds each lock on both stores, and its Close closes
 // them. Tokens come from url, plus its token_base. The other settings of either URL apply to the pair.
 //
@@ -100,6 +94,7 @@ func dialBoth(ctx context.Context, url, second string, opts []SetupOption) (Lock
 	return l, b, err
 }
 
+// parseMove is the part of openBoth that needs no connection.
 func parseMove(url, second string, opts []SetupOption) (*move, error) {
 	m := new(move)
 	var errs [2]error
