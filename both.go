@@ -18,11 +18,13 @@ import (
 //
 // Deprecated: Use migrate.Both, which is the same function and documents it.
 func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
-	b, err := newBoth(tokens, other)
-	if err != nil {
-		return nil, err
-	}
-	return New(b, opts...)
+	return joinWhenOpen(tokens, other, opts, func() (Locker, error) {
+		b, err := newBoth(tokens, other)
+		if err != nil {
+			return nil, err
+		}
+		return New(b, opts...)
+	})
 }
 
 func newBoth(tokens, other Locker) (*both, error) {

@@ -29,8 +29,8 @@ type server struct {
 	noLabels   bool // in refusals
 	raiseTakes time.Duration
 
-	down           atomic.Bool
-	clients, takes atomic.Int32
+	down                  atomic.Bool
+	clients, takes, frees atomic.Int32
 }
 
 const oldURL, newURL = "server://app:s3cret@old", "server://app:s3cret@new"
@@ -58,8 +58,11 @@ func (s *server) Close() error {
 }
 
 func (s *server) Do(ctx context.Context, claims []*driver.Claim) {
-	if claims[0].Op == driver.Take {
+	switch claims[0].Op {
+	case driver.Take:
 		s.takes.Add(1)
+	case driver.Free:
+		s.frees.Add(1)
 	}
 	if s.down.Load() {
 		return
@@ -283,6 +286,7 @@ func TestSecondURL_Tickets_AreRefused(t *testing.T) {
 
 func TestSecondURL_CloseWhileWorkRuns_LeavesBothLocksToExpire(t *testing.T) {
 	inEachOrder(t, func(t *testing.T, old, next *server) {
+		next.traits.Ends = lock.EndsProcess
 		l := openURLs(t, oldURL, newURL)
 		take(t, l, "idle")
 		_ = lock.Do(expect.Context(t), l, "n", func(context.Context, *lock.Handle) error {
@@ -295,6 +299,11 @@ func TestSecondURL_CloseWhileWorkRuns_LeavesBothLocksToExpire(t *testing.T) {
 			}
 			return nil
 		})
+		next.frees.Store(0)
+		time.Sleep(lock.DefaultTTL)
+		if next.frees.Load() == 0 {
+			t.Error("the lock stays for ever on a store without expiry")
+		}
 	})
 }
 

@@ -115,9 +115,7 @@ func (j job) do(ctx context.Context, opts []lock.Option) error {
 	}
 
 	opts = slices.Concat(opts, []lock.Option{lock.Slots(1)}) // even if the Locker's default is a shared lock
-	if j.locker.Guarantees().Fencing != lock.FencingNone {
-		opts = append(opts, lock.WithToken())
-	}
+	opts = append(opts, optional.TokenIfAny())
 	withLock := tryPastCopy
 	if j.wait {
 		withLock = lock.Do
