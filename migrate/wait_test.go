@@ -85,3 +85,17 @@ func TestLeaderOf_CandidateHasOneOfItsLocks_IsNotTheLeader(t *testing.T) {
 		expect.OK(t, <-ended)
 	})
 }
+
+func TestAll_OneNameIsHeldOnOneStore_WaitsAndHoldsAllOnBoth(t *testing.T) {
+	inEachOrder(t, func(t *testing.T, old, next *server) {
+		rival, names := take(t, openURLs(t, oldURL, ""), "y"), []string{"y", "x"}
+		time.AfterFunc(time.Minute, func() { _ = rival.Release(t.Context()) })
+		_, err := lock.All(expect.Context(t), openURLs(t, oldURL, newURL), names)
+		expect.OK(t, err)
+		for _, name := range names {
+			if rival.Err() == nil || !old.isHeld(t, name) || !next.isHeld(t, name) {
+				t.Errorf("%s is not held alone on both stores", name)
+			}
+		}
+	})
+}
