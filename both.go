@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 //
 // Deprecated: Use migrate.Both, which is the same function and documents it.
 func Both(tokens, other Locker, opts ...SetupOption) (Locker, error) {
+	opts = slices.Clone(opts) // they may be applied later
 	return joinWhenOpen(tokens, other, opts, func() (Locker, error) {
 		b, err := newBoth(tokens, other)
 		if err != nil {

@@ -74,11 +74,19 @@ func dialBoth(ctx context.Context, url, second string, opts []SetupOption) (Lock
 	if err != nil {
 		return nil, nil, fmt.Errorf("open: %w", err)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var sides [2]Locker
 	var errs [2]error
 	var wg sync.WaitGroup
 	for i := range sides {
-		wg.Go(func() { sides[i], errs[i] = m.dialSide(ctx, i) })
+		wg.Go(func() {
+			sides[i], errs[i] = m.dialSide(ctx, i)
+			if errs[i] != nil && !isOutage(errs[i]) {
+				// A silent store must not delay this error, but a mistake in its URL should be named too.
+				time.AfterFunc(100*time.Millisecond, cancel)
+			}
+		})
 	}
 	wg.Wait()
 	var l Locker
@@ -190,7 +198,7 @@ func (m *move) join(sides [2]Locker) (Locker, *both, error) {
 // will not pass, which callers would otherwise retry.
 func permanentFirst(errs [2]error) error {
 	for i, err := range errs {
-		if err != nil && !errors.Is(err, ErrUnavailable) && errors.Is(errs[1-i], ErrUnavailable) {
+		if err != nil && !isOutage(err) && isOutage(errs[1-i]) {
 			return err
 		}
 	}

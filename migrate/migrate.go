@@ -33,7 +33,8 @@ import "github.com/interlock-go/lock"
 //
 // The two Lockers must use different stores. On the same store, the second lock of a name
 // would wait for the first forever. Both returns ErrInvalid if a Locker is nil, if they are
-// the same Locker, or if no TTL suits both stores.
+// the same Locker, or if no TTL suits both stores. If the store of a config entry with
+// start_if_down has not answered yet, the returned Locker works once it has.
 //
 // Pass options such as TTL and MinHold to Both, which does not inherit them from the two
 // Lockers. Do not set MinHold on those two: it would keep the first lock even when Both
