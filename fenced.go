@@ -19,7 +19,8 @@ type FencedLocker struct {
 }
 
 // Fenced returns a FencedLocker on l. It returns ErrNoToken if l promises a lower level of
-// fencing than atLeast.
+// fencing than atLeast, and ErrUnavailable if l started while its store was down, and that
+// has not answered yet.
 //
 // Tokens protect nothing by themselves. Your storage must check the token before you read
 // the data that a write depends on. Package fence does that.
@@ -29,6 +30,9 @@ func Fenced(l Locker, atLeast Fencing) (*FencedLocker, error) {
 		return nil, fmt.Errorf("fenced: %w: nil Locker", ErrInvalid)
 	case atLeast == FencingNone || atLeast > FencingConsensus:
 		return nil, fmt.Errorf("fenced: %w: fencing level %v (have volatile, durable, consensus)", ErrInvalid, atLeast)
+	}
+	if err := notOpen(l); err != nil {
+		return nil, fmt.Errorf("fenced: the fencing level is not known yet: %w", err)
 	}
 	if g := l.Guarantees(); g.Fencing < atLeast {
 		return nil, fmt.Errorf("fenced: %w", tooWeak(g, atLeast))
@@ -139,7 +143,7 @@ type FencedHandle struct {
 	token Token
 }
 
-// Token returns the token to write with. It is 0, which cannot be written, if no
+// Token returns the token to write with. It is 0, which every fence refuses, if no
 // FencedLocker made h.
 func (h *FencedHandle) Token() Token {
 	if h == nil {
@@ -205,9 +209,10 @@ func (h *FencedHandle) plain() *Handle {
 // Token is a fencing token: a later holder of the same name has a greater one. 0 means
 // that there is none. It fits a BIGINT column.
 //
-// A token of 0 or less cannot be written: Value and the Marshal methods refuse it, so
-// that no unfenced write passes a comparison such as "last_token <= $1". 0 can be read:
-// a resource has it before its first fenced write.
+// A token of 0 or less is never written as a number, so that no unfenced write passes a
+// comparison such as "last_token <= $1". A resource has 0 before its first fenced write: that
+// is NULL in SQL and null in JSON, and MarshalText and MarshalBinary refuse it. In a fence of
+// your own, refuse it with fence.Presentable.
 //
 // In JSON it is a string of digits, not a number: many readers of JSON keep
 // numbers as floating point, and round those above 2^53.
@@ -225,9 +230,12 @@ func (t Token) check() error {
 	return nil
 }
 
-// Value implements [driver.Valuer], as an int64. It returns ErrNoToken for a
-// token of 0 or less.
+// Value implements [driver.Valuer], as an int64, or NULL for 0. It returns ErrNoToken for a
+// negative token.
 func (t Token) Value() (driver.Value, error) {
+	if t == 0 {
+		return nil, nil //nolint:nilnil // NULL
+	}
 	if err := t.check(); err != nil {
 		return nil, err
 	}
@@ -268,6 +276,18 @@ func (t Token) MarshalText() ([]byte, error) {
 		return nil, err
 	}
 	return strconv.AppendInt(nil, int64(t), 10), nil
+}
+
+// MarshalJSON implements [encoding/json.Marshaler], as a string of digits, or null for 0. It
+// returns ErrNoToken for a negative token.
+func (t Token) MarshalJSON() ([]byte, error) {
+	if t == 0 {
+		return []byte("null"), nil
+	}
+	if err := t.check(); err != nil {
+		return nil, err
+	}
+	return strconv.AppendQuote(nil, t.String()), nil
 }
 
 // UnmarshalText implements [encoding.TextUnmarshaler]. It returns ErrInvalid for

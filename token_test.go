@@ -32,9 +32,27 @@ func TestTokenWritten(t *testing.T) {
 	}
 }
 
-// A token that stands for none passes into no write.
-func TestTokenNoneIsNotWritten(t *testing.T) {
-	for _, token := range []Token{0, -1, math.MinInt64} {
+func TestToken_ZeroIsNullAndNeverANumber(t *testing.T) {
+	var model struct{ T Token }
+	if value, err := model.T.Value(); value != nil || err != nil {
+		t.Errorf("Value: %v, %v; want NULL", value, err)
+	}
+	js, err := json.Marshal(model)
+	if err != nil || string(js) != `{"T":null}` {
+		t.Errorf("JSON: %s, %v; want null", js, err)
+	}
+	if err := json.Unmarshal(js, &model); err != nil || model.T != 0 {
+		t.Errorf("from JSON: %d, %v", model.T, err)
+	}
+	for _, marshal := range []func() ([]byte, error){model.T.MarshalText, model.T.MarshalBinary} {
+		if text, err := marshal(); !errors.Is(err, ErrNoToken) {
+			t.Errorf("as text: %q, %v; want ErrNoToken", text, err)
+		}
+	}
+}
+
+func TestToken_NegativeIsNotWritten(t *testing.T) {
+	for _, token := range []Token{-1, math.MinInt64} {
 		for what, write := range map[string]func() (any, error){
 			"Value":         func() (any, error) { return token.Value() },
 			"MarshalText":   func() (any, error) { return token.MarshalText() },
