@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/sqltx"
 )
 
 // InTx takes the lock of that name for the rest of a transaction, and waits for
@@ -43,11 +43,12 @@ type SQLTx interface {
 	Rollback() error
 }
 
-// InSQLTx is [InTx] for database/sql. Inside a GORM transaction:
+// InSQLTx is [InTx] for database/sql, sqlx and bun. Inside a GORM transaction:
 //
 //	err := pglock.InSQLTx(ctx, tx.Statement.ConnPool.(pglock.SQLTx), "", "sku:42")
 func InSQLTx(ctx context.Context, tx SQLTx, prefix, name string) error {
-	if tx == nil || tx == (*sql.Tx)(nil) {
+	tx = sqltx.Unwrap(tx)
+	if tx == nil {
 		return errNilTx
 	}
 	return inTx(ctx, sqlTx{tx}, prefix, name)
@@ -67,10 +68,7 @@ func inTx(ctx context.Context, tx txConn, prefix, name string) error {
 		return fmt.Errorf("postgres: %w: name has %d bytes, must have 1 to %d", lock.ErrInvalid, len(name), lock.MaxNameLen)
 	}
 	if err := lockInTx(ctx, tx, lockKey(o.Prefix, name), name); err != nil {
-		if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) { // a driver may report it in its own way
-			err = fmt.Errorf("%w: %w", ended, err)
-		}
-		return fmt.Errorf("postgres: lock %q in a transaction: %w", name, err)
+		return fmt.Errorf("postgres: lock %q in a transaction: %w", name, sqltx.Explain(ctx, err))
 	}
 	return nil
 }
@@ -92,14 +90,14 @@ const deadlockCheckInterval = 5 * time.Second
 // txTry tries the queue's lock $1 and then the lock $2.
 var txTry = fmt.Sprintf(`SELECT FROM generate_series(1, CASE WHEN pg_is_in_recovery() THEN %d
 	WHEN current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN %d
-	WHEN NOT pg_try_advisory_xact_lock($1::bigint) THEN %d WHEN pg_try_advisory_xact_lock($2::bigint) THEN %d ELSE %d END)`,
+	WHEN NOT pg_try_advisory_xact_lock(($1)::bigint) THEN %d WHEN pg_try_advisory_xact_lock(($2)::bigint) THEN %d ELSE %d END)`,
 	txOnStandby, txIsolated, txBehind, txLocked, txFirst)
 
 // txBlock replaces lockMode.blockQuietly for a user who may not use PL/pgSQL.
 const txBlock = "SELECT pg_advisory_xact_lock(current_setting('interlock.key')::bigint), pg_sleep(0)"
 
 // txConfirm returns a row if the transaction has the lock $1, after the lock delay.
-var txConfirm = "SELECT WHERE CASE WHEN pg_try_advisory_xact_lock($1::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
+var txConfirm = "SELECT WHERE CASE WHEN pg_try_advisory_xact_lock(($1)::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
 
 func lockInTx(ctx context.Context, tx txConn, key int64, name string) error {
 	switch outcome, err := tx.exec(ctx, txSQL(txTry, queueKey(key), key)); {
@@ -136,7 +134,7 @@ func waitInTx(ctx context.Context, tx txConn, key int64, name string, first bool
 		}
 		got, err := tx.exec(ctx,
 			txSQL("SAVEPOINT interlock"),
-			txSQL("SELECT set_config('interlock.lock_timeout', current_setting('lock_timeout'), true), set_config('interlock.key', $3::bigint::text, true), "+
+			txSQL("SELECT set_config('interlock.lock_timeout', current_setting('lock_timeout'), true), set_config('interlock.key', ($3)::bigint::text, true), "+
 				setLockTimeout(limit, "$2"), t.limit.Milliseconds(), t.align.Milliseconds(), wanted),
 			txSQL(block),
 			txSQL("SELECT set_config('lock_timeout', current_setting('interlock.lock_timeout'), true)"),

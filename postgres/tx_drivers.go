@@ -19,6 +19,7 @@ type txConn interface {
 }
 
 // txStatement is a statement whose arguments are integers or array literals of integers.
+// Package sqltx has the rules for its text.
 type txStatement struct {
 	text string
 	args []any

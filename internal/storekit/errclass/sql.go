@@ -14,14 +14,19 @@ import (
 
 // SQLState returns the code of a Postgres server's error from any driver, or "".
 func SQLState(err error) string {
-	pg, ok := errors.AsType[interface {
+	if pg, ok := errors.AsType[interface {
 		error
 		SQLState() string
-	}](err)
-	if !ok {
-		return ""
+	}](err); ok {
+		return pg.SQLState()
 	}
-	return pg.SQLState()
+	if pg, ok := errors.AsType[interface { // bun's pgdriver
+		error
+		Field(kind byte) string
+	}](err); ok {
+		return pg.Field('C')
+	}
+	return ""
 }
 
 var mysqlNumber = regexp.MustCompile(`\bError (\d{4})\b`)

@@ -51,7 +51,7 @@ func Explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if noArguments.MatchString(err.Error()) {
+	if !errors.Is(err, lock.ErrHeld) && noArguments.MatchString(err.Error()) { // ErrHeld quotes a name
 		return fmt.Errorf("%w: the transaction's wrapper drops arguments, so pass the *sql.Tx inside it: %w", lock.ErrInvalid, err)
 	}
 	ended := ctx.Err()
