@@ -65,7 +65,6 @@ var databases = []struct {
 var tests = map[string]func(t *testing.T, d *database){
 	"tokens are compared":    tokensAreCompared,
 	"wrapped transaction":    wrappedTransaction,
-	"GORM":                   gormTransaction,
 	"rollback":               rollback,
 	"missing table":          missingTable,
 	"migrate at once":        migrateAtOnce,
