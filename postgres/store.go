@@ -2,13 +2,16 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/strictopen"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
@@ -56,6 +59,9 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	if err != nil {
 		st.endLife()
 		st.dialer.shared.Close()
+		if strictopen.Is(ctx) && errors.Is(err, lock.ErrRefused) { // such as an untrusted certificate
+			return nil, err
+		}
 		return nil, classifyOpenError(err)
 	}
 	st.caps, st.pooled, st.opened = s.caps, s.pooled, true

@@ -17,6 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/strictopen"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -51,6 +52,9 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		runs[run], samples[i] = n.addr, seen
 		waits = append(waits, wait)
 	}
+	if s.refusalDecides(ctx, len(refused)) {
+		return refused[0]
+	}
 	if len(refused) > 0 {
 		var attempts []errclass.Attempt
 		for _, err := range slices.Concat(refused, down) {
@@ -82,6 +86,11 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		}
 	}
 	return nil
+}
+
+// refusalDecides reports whether a strict Open fails whatever the other servers would answer.
+func (s *store) refusalDecides(ctx context.Context, refused int) bool {
+	return strictopen.Is(ctx) && len(s.nodes)-refused < s.quorum
 }
 
 // open checks that the server can run the scripts.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -94,6 +95,17 @@ func (s *session) nodeACL(ctx context.Context) []zk.ACL {
 	defer cache.mu.Unlock()
 	cache.acl = current
 	return current
+}
+
+// checkLogin finds a wrong password, which the servers report only as a missing permission. It
+// changes nothing: they check a write's permission first, and then refuse its version.
+func (s *session) checkLogin(ctx context.Context) error {
+	prefix := s.st.o.Prefix
+	_, err := request[*zk.Stat](func(c *zk.Conn) (*zk.Stat, error) { return c.Set(prefix, nil, math.MinInt32) }).do(ctx, s)
+	if errors.Is(err, zk.ErrBadVersion) || errors.Is(err, zk.ErrNoNode) {
+		return nil
+	}
+	return classifyError(err, prefix)
 }
 
 // classifyDenial makes a denial temporary if the client has all permissions on the prefix.

@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/rtt"
+	"github.com/interlock-go/lock/internal/base/strictopen"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
@@ -84,7 +85,13 @@ func (st *store) discover(ctx context.Context) error {
 	if !st.readOnly {
 		longest.nodeACL(ctx) // saves the first lock a round trip
 	}
+	if strictopen.Is(ctx) {
+		err = longest.checkLogin(ctx)
+	}
 	st.endAndWait(ctx, longest)
+	if err != nil {
+		return err
+	}
 	shortest, err := st.connect(ctx, 50*time.Millisecond, probeTimeout)
 	if err != nil {
 		return err
