@@ -23,7 +23,8 @@
 // Without a peer, the figures for contention describe the queue within one Locker, and can
 // be far better than those between processes. The report says so.
 //
-// The stores take turns, so that other load on the machine affects them alike. Compare
+// After a warm-up, the stores take turns at each measurement, so that other load on the
+// machine affects them alike. The report names the differences that may be noise. Compare
 // ratios, not absolute times, and only between stores whose guarantees you accept. The
 // [guide] explains the report's columns.
 //
@@ -39,7 +40,6 @@ import (
 	"os"
 	"reflect"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -47,8 +47,9 @@ import (
 )
 
 // Options configure [Compare]. The zero value takes about five seconds for each Locker.
+// A warm-up adds up to a quarter to the time of the rounds.
 type Options struct {
-	Rounds  int           // 7 if 0
+	Rounds  int           // 7 if 0; the spread needs at least 5
 	For     time.Duration // how long each measurement takes in a round; 60 ms if 0
 	Callers int           // goroutines in the concurrent measurements; 16 if 0
 
@@ -107,6 +108,9 @@ type Report struct {
 	Host  string            // the name, platform and CPU count of the measuring machine
 	Rates map[string][]Rate // by Locker: Result.Many for 1, 2, 4, … callers
 	Turns map[string][]Turn // by Locker: a sample of contended holds, in order
+
+	// Ties are the differences that may be noise. With fewer than 5 rounds, all are.
+	Ties []Tie
 }
 
 // Rate is the throughput of some callers, each with its own name.
@@ -146,23 +150,19 @@ func Compare(ctx context.Context, lockers map[string]lock.Locker, o Options) (*R
 			o.Progress(what)
 		}
 	}
-	var all []*benchmark
-	for _, name := range slices.Sorted(maps.Keys(lockers)) {
-		all = append(all, newBenchmark(name, lockers[name], &o))
-	}
+	rows := newRows(lockers, &o)
+	progress("warm-up")
+	warmUp(ctx, rows, o)
 	for round := range o.Rounds {
-		for i := range all {
-			b := all[(round+i)%len(all)] // another Locker begins each round
-			progress(fmt.Sprintf("round %d of %d: %s", round+1, o.Rounds, b.result.Name))
-			b.run(ctx, b.uncontended, b.withTokens, b.contended, b.handOff)
-		}
+		progress(fmt.Sprintf("round %d of %d", round+1, o.Rounds))
+		runRound(ctx, inOrder(rows, round), &o)
 	}
 	host, _ := os.Hostname()
 	r := &Report{
-		Options: o, Rates: map[string][]Rate{}, Turns: map[string][]Turn{},
+		Options: o, Rates: map[string][]Rate{}, Turns: map[string][]Turn{}, Ties: findTies(rows),
 		Host: fmt.Sprintf("%s (%s/%s, %d CPUs)", cmp.Or(host, "unknown"), runtime.GOOS, runtime.GOARCH, runtime.NumCPU()),
 	}
-	for _, b := range all {
+	for _, b := range benchmarksOf(rows) {
 		b.run(ctx, b.sampleTurns)
 		if o.Kill != nil {
 			progress("crash recovery: " + b.result.Name)

@@ -65,7 +65,7 @@ func TestCompare(t *testing.T) {
 			t.Errorf("the table does not say %q:\n%s", says, text)
 		}
 	}
-	if len(told) != 3*2+2 {
+	if len(told) != 1+3+2 { // the warm-up, the rounds and the recoveries
 		t.Errorf("progress was told %d times: %q", len(told), told)
 	}
 	// Nothing is left.

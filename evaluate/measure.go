@@ -24,15 +24,16 @@ type benchmark struct {
 	result  Result
 	lockers [2]lock.Locker // the second is the peer, or the first again
 
-	pairs, tokenPairs, handOffs []time.Duration
-	rates                       map[int][]float64 // by the number of callers
-	tokenRates, oneName, jain   []float64
-	turns                       []Turn
+	plain, token *row
+	handOffs     []time.Duration
+	jain         []float64
+	turns        []Turn
 }
 
 func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
 	g := l.Guarantees()
-	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, rates: map[int][]float64{}}
+	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}}
+	b.plain, b.token = newRow(b, name), newRow(b, name+"+token", lock.WithToken())
 	b.result = Result{Name: name, Guarantees: g, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
 	if peer := o.Peers[name]; peer != nil {
 		b.lockers[1] = peer
@@ -40,25 +41,26 @@ func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
 	return b
 }
 
-func (b *benchmark) run(ctx context.Context, measurements ...func(context.Context) error) {
-	for _, measure := range measurements {
-		if ctx.Err() != nil {
-			return
-		}
-		if err := measure(ctx); err != nil {
-			b.result.Failed = err
-		}
+// run reports whether the measurement succeeded.
+func (b *benchmark) run(ctx context.Context, measure func(context.Context) error) bool {
+	if ctx.Err() != nil {
+		return false
 	}
+	err := measure(ctx)
+	if err != nil {
+		b.result.Failed = err
+	}
+	return err == nil
 }
 
 func (b *benchmark) addTo(r *Report) {
 	x := b.result
-	x.P50, x.P99, x.Many = quantile(b.pairs, 0.5), quantile(b.pairs, 0.99), median(b.rates[b.Callers])
-	x.TokenP50, x.TokenP99, x.TokenMany = quantile(b.tokenPairs, 0.5), quantile(b.tokenPairs, 0.99), median(b.tokenRates)
-	x.OneName, x.Jain, x.HandOff = median(b.oneName), median(b.jain), quantile(b.handOffs, 0.5)
+	x.P50, x.P99, x.Many = b.plain.duration(columnP50), quantile(b.plain.pairs, 0.99), median(b.plain.rates[b.Callers])
+	x.TokenP50, x.TokenP99, x.TokenMany = b.token.duration(columnP50), quantile(b.token.pairs, 0.99), median(b.token.rates[b.Callers])
+	x.OneName, x.Jain, x.HandOff = median(b.plain.figures[columnOneName]), median(b.jain), b.plain.duration(columnHandOff)
 	r.Results, r.Turns[x.Name] = append(r.Results, x), b.turns
-	for _, callers := range slices.Sorted(maps.Keys(b.rates)) {
-		r.Rates[x.Name] = append(r.Rates[x.Name], Rate{callers, median(b.rates[callers])})
+	for _, callers := range slices.Sorted(maps.Keys(b.plain.rates)) {
+		r.Rates[x.Name] = append(r.Rates[x.Name], Rate{callers, median(b.plain.rates[callers])})
 	}
 }
 
@@ -74,7 +76,7 @@ func median(all []float64) float64 {
 	if len(all) == 0 {
 		return 0
 	}
-	slices.Sort(all)
+	all = slices.Sorted(slices.Values(all))
 	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
 }
 
@@ -125,54 +127,33 @@ func (b *benchmark) repeat(callers int, do func(caller int) error) (load, error)
 	return load{total / time.Since(start).Seconds(), total * total / (float64(callers) * squares), slices.Max(longest)}, cmp.Or(errs...)
 }
 
-func (b *benchmark) latency(ctx context.Context, samples *[]time.Duration, opts ...lock.Option) error {
-	if err := b.pair(ctx, 0, "one/0", opts...); err != nil { // opens connections and loads scripts
-		return err
+// latency times at least one pair, and more until d is over. All have one name: a name's first
+// use costs more on some stores, and the row that came first would pay for the other.
+func (r *row) latency(ctx context.Context, d time.Duration) (samples []time.Duration, err error) {
+	start := time.Now()
+	if err := r.pair(ctx, 0, "one/0", r.opts...); err != nil { // the store was idle during the others' turns
+		return nil, err
 	}
-	_, err := b.repeat(1, func(int) error {
+	for len(samples) == 0 || time.Since(start) < d {
 		began := time.Now()
-		err := b.pair(ctx, 0, "one/"+strconv.Itoa(len(*samples)%64), opts...)
-		if err == nil {
-			*samples = append(*samples, time.Since(began))
+		if err := r.pair(ctx, 0, "one/0", r.opts...); err != nil {
+			return samples, err
 		}
-		return err
-	})
-	return err
+		samples = append(samples, time.Since(began))
+	}
+	return samples, nil
 }
 
-func (b *benchmark) throughput(ctx context.Context, callers int, opts ...lock.Option) (float64, error) {
-	l, err := b.repeat(callers, func(caller int) error { return b.pair(ctx, 0, "many/"+strconv.Itoa(caller), opts...) })
+func (r *row) throughput(ctx context.Context, callers int) (float64, error) {
+	l, err := r.repeat(callers, func(caller int) error { return r.pair(ctx, 0, "many/"+strconv.Itoa(caller), r.opts...) })
+	r.rates[callers] = append(r.rates[callers], l.rate)
 	return l.rate, err
-}
-
-func (b *benchmark) uncontended(ctx context.Context) error {
-	if err := b.latency(ctx, &b.pairs); err != nil {
-		return err
-	}
-	for callers := 1; ; callers = min(2*callers, b.Callers) {
-		rate, err := b.throughput(ctx, callers)
-		b.rates[callers] = append(b.rates[callers], rate)
-		if err != nil || callers == b.Callers {
-			return err
-		}
-	}
-}
-
-func (b *benchmark) withTokens(ctx context.Context) error {
-	if b.result.Guarantees.Fencing == lock.FencingNone {
-		return nil
-	}
-	if err := b.latency(ctx, &b.tokenPairs, lock.WithToken()); err != nil {
-		return err
-	}
-	rate, err := b.throughput(ctx, b.Callers, lock.WithToken())
-	b.tokenRates = append(b.tokenRates, rate)
-	return err
 }
 
 func (b *benchmark) contended(ctx context.Context) error {
 	l, err := b.repeat(b.Callers, func(caller int) error { return b.pair(ctx, caller%2, "contended") })
-	b.oneName, b.jain = append(b.oneName, l.rate), append(b.jain, l.jain)
+	b.plain.record(columnOneName, l.rate)
+	b.jain = append(b.jain, l.jain)
 	b.result.LongestOne = max(b.result.LongestOne, l.longest)
 	return err
 }
@@ -231,6 +212,7 @@ func (b *benchmark) timeWaiter(ctx context.Context, client int, name string, que
 }
 
 func (b *benchmark) handOff(ctx context.Context) error {
+	earlier := len(b.handOffs)
 	_, err := b.repeat(1, func(int) error {
 		from := len(b.handOffs) % 2
 		h, err := b.acquire(ctx, from, "hand-off")
@@ -243,6 +225,7 @@ func (b *benchmark) handOff(ctx context.Context) error {
 		}
 		return err
 	})
+	b.plain.record(columnHandOff, float64(quantile(b.handOffs[earlier:], 0.5)))
 	return err
 }
 

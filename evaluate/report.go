@@ -9,7 +9,8 @@ import (
 )
 
 // String returns the report as tables: the guarantees, the costs, and the costs with
-// fencing tokens. Below them it names the Lockers that had no peer, and those that failed.
+// fencing tokens. Below them it names the differences that may be noise, the Lockers that had
+// no peer, and those that failed.
 func (r *Report) String() string {
 	var b strings.Builder
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -39,6 +40,7 @@ func (r *Report) String() string {
 	}
 	_ = t.Flush()
 	fmt.Fprintf(&b, "\nOnly rows with +token ask for fencing tokens. Measured on %s.\n", r.Host)
+	b.WriteString(r.SpreadNote())
 	if names := r.withoutPeer(); len(names) > 0 {
 		fmt.Fprintf(&b, "No peer for %s: hand-off, one name/s, Jain and longest wait were measured within one Locker.\n"+
 			"They can be far worse between processes. To measure that, put a second Locker in Options.Peers.\n", strings.Join(names, ", "))

@@ -30,7 +30,7 @@ func TestCompare(t *testing.T) {
 		s := storetest.Start(t, kind)
 		lockers[string(kind)], peers[string(kind)] = s.Locker(t), s.Locker(t)
 	}
-	quick := evaluate.Options{Peers: peers, Rounds: 1, For: 50 * time.Millisecond, Callers: 4}
+	quick := evaluate.Options{Peers: peers, Rounds: 7, For: 20 * time.Millisecond, Callers: 4}
 	report, err := evaluate.Compare(t.Context(), lockers, quick)
 	if err != nil {
 		t.Fatal(err)

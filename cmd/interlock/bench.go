@@ -31,6 +31,9 @@ It measures latency and throughput with and without fencing tokens, hand-off bet
 clients, contention on one lock, and recovery after a holder is killed. Compare ratios,
 not absolute times, and only between stores whose guarantees you accept.
 
+A warm-up comes first. With 5 rounds or more, the report names the differences that are
+within their own spread, and so may be noise.
+
 Its locks are named bench/..., and are all released. Other users can see a password in
 --url, but not in LOCK_URL.
 

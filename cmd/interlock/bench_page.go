@@ -35,11 +35,11 @@ type fact struct{ What, Value string }
 // colours for text and lines, so that they follow its light and dark modes.
 func writePage(w io.Writer, r *benchReport) error {
 	page := struct {
-		Made                   string
+		Made, SpreadNote       string
 		Stores                 []store
 		Latency, Rates, Deaths template.HTML
 	}{Made: fmt.Sprintf("%s · %s · %d rounds of %v", time.Now().Format("2 January 2006"),
-		r.Host, r.Rounds, r.For)}
+		r.Host, r.Rounds, r.For), SpreadNote: r.SpreadNote}
 	for i, x := range r.Stores {
 		s := store{benchResult: x, Color: i % len(colors), Facts: []fact{
 			{"Fencing tokens", x.Fencing.String()},

@@ -10,11 +10,13 @@ import (
 
 // benchReport is an [evaluate.Report] as --json and --html show it.
 type benchReport struct {
-	Host    string         `json:"host"`
-	Rounds  int            `json:"rounds"`
-	For     time.Duration  `json:"-"`
-	Callers int            `json:"callers"`
-	Stores  []*benchResult `json:"stores"`
+	Host       string         `json:"host"`
+	Rounds     int            `json:"rounds"`
+	For        time.Duration  `json:"-"`
+	Callers    int            `json:"callers"`
+	Stores     []*benchResult `json:"stores"`
+	Ties       []evaluate.Tie `json:"within_spread"`
+	SpreadNote string         `json:"-"`
 }
 
 type benchResult struct {
@@ -44,6 +46,7 @@ type benchResult struct {
 func newBenchReport(r *evaluate.Report) *benchReport {
 	type seconds = torture.Seconds
 	b := &benchReport{Host: r.Host, Rounds: r.Options.Rounds, For: r.Options.For, Callers: r.Options.Callers}
+	b.Ties, b.SpreadNote = append([]evaluate.Tie{}, r.Ties...), r.SpreadNote() // a list in JSON, never null
 	for _, x := range r.Results {
 		g := x.Guarantees
 		s := &benchResult{

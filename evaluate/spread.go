@@ -1,0 +1,95 @@
+package evaluate
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+)
+
+// Tie names two rows of a report that it cannot rank in one column: their difference is
+// within its own spread between the rounds.
+type Tie struct {
+	Column string `json:"column"` // "p50", "callers/s", "hand-off" or "one name/s"
+	A      string `json:"a"`      // a Locker's name, which "+token" may follow
+	B      string `json:"b"`
+}
+
+const (
+	columnP50     = "p50"
+	columnMany    = "callers/s"
+	columnHandOff = "hand-off"
+	columnOneName = "one name/s"
+
+	// minRounds are needed to estimate a spread.
+	minRounds = 5
+	// Of two equal rows, one leads in all of unanimousRounds once in 64 runs.
+	unanimousRounds = 7
+)
+
+var columns = []string{columnP50, columnMany, columnHandOff, columnOneName}
+
+func findTies(rows []*row) (ties []Tie) {
+	for _, column := range columns {
+		for i, a := range rows {
+			for _, b := range rows[i+1:] {
+				x, y := a.figures[column], b.figures[column]
+				if measured(x) > 0 && measured(y) > 0 && withinSpread(x, y) {
+					ties = append(ties, Tie{column, a.name, b.name})
+				}
+			}
+		}
+	}
+	return ties
+}
+
+// withinSpread compares two rows by their ratio in each round, in which a change of the whole
+// machine's speed cancels out. The spread is the range of these ratios. It leaves out the highest
+// and the lowest seventh, so that one stall does not hide a difference.
+func withinSpread(a, b []float64) bool {
+	var ratios []float64
+	for i := range min(len(a), len(b)) {
+		if a[i] > 0 && b[i] > 0 {
+			ratios = append(ratios, math.Log(a[i]/b[i]))
+		}
+	}
+	if len(ratios) < minRounds {
+		return true
+	}
+	slices.Sort(ratios)
+	outliers := len(ratios) / 7
+	difference, spread := median(ratios), ratios[len(ratios)-1-outliers]-ratios[outliers]
+	// The printed figures may come from different rounds, and must show the difference too.
+	if printed := math.Log(measured(a) / measured(b)); printed*difference <= 0 || math.Abs(printed) <= spread/2 {
+		return true
+	}
+	unanimous := len(ratios) >= unanimousRounds && ratios[0]*ratios[len(ratios)-1] > 0
+	return math.Abs(difference) <= spread && !unanimous
+}
+
+// measured is the median of the rounds that have a figure.
+func measured(figures []float64) float64 {
+	return median(slices.DeleteFunc(slices.Clone(figures), func(f float64) bool { return f == 0 }))
+}
+
+// SpreadNote describes r.Ties in some lines of text. [Report.String] includes it.
+func (r *Report) SpreadNote() string {
+	if r.Options.Rounds < minRounds {
+		return fmt.Sprintf("Any difference may be noise: it takes %d rounds to estimate the spread, and this run had %d.\n", minRounds, r.Options.Rounds)
+	}
+	var b strings.Builder
+	b.WriteString("Differences within their own spread between rounds, which may be noise:\n")
+	for _, column := range columns {
+		var pairs []string
+		for _, tie := range r.Ties {
+			if tie.Column == column {
+				pairs = append(pairs, tie.A+" and "+tie.B)
+			}
+		}
+		if pairs == nil {
+			pairs = []string{"none"}
+		}
+		fmt.Fprintf(&b, "  %s: %s\n", column, strings.Join(pairs, "; "))
+	}
+	return b.String()
+}
