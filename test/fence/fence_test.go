@@ -144,6 +144,13 @@ func (d *database) check(ctx context.Context, resource string, token lock.Token)
 }
 
 func tokensAreCompared(t *testing.T, d *database) {
+	compareTokens(t, d.check, func(ctx context.Context, resource string, token lock.Token) error {
+		return d.Raise(ctx, d.DB, resource, token)
+	})
+}
+
+// compareTokens has the rules for tokens and names on any storage.
+func compareTokens(t *testing.T, check, raise func(ctx context.Context, resource string, token lock.Token) error) {
 	ctx := t.Context()
 	for _, step := range []struct {
 		token lock.Token
@@ -151,7 +158,7 @@ func tokensAreCompared(t *testing.T, d *database) {
 	}{
 		{5, 0}, {5, 0}, {4, 5}, {6, 0}, {5, 6}, {1, 6}, {math.MaxInt64, 0}, {6, math.MaxInt64},
 	} {
-		err := d.check(ctx, "r", step.token)
+		err := check(ctx, "r", step.token)
 		var stale *fence.StaleError
 		switch {
 		case step.stale == 0 && err != nil:
@@ -161,24 +168,24 @@ func tokensAreCompared(t *testing.T, d *database) {
 		}
 	}
 	for _, token := range []lock.Token{0, -1, math.MinInt64} { // these are no tokens
-		if err := d.check(ctx, "fresh", token); !errors.Is(err, lock.ErrNoToken) {
+		if err := check(ctx, "fresh", token); !errors.Is(err, lock.ErrNoToken) {
 			t.Errorf("token %d: %v, want ErrNoToken", token, err)
 		}
 	}
-	must(t, d.check(ctx, "fresh", 1))
-	must(t, d.Raise(ctx, d.DB, "raised", 7))
-	if err := d.Raise(ctx, d.DB, "raised", 6); !errors.Is(err, fence.ErrStale) {
+	must(t, check(ctx, "fresh", 1))
+	must(t, raise(ctx, "raised", 7))
+	if err := raise(ctx, "raised", 6); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("Raise of a stale token: %v", err)
 	}
 	for _, name := range []string{"", strings.Repeat("x", fence.MaxResourceLen+1)} {
-		if err := d.check(ctx, name, 1); !errors.Is(err, lock.ErrInvalid) {
+		if err := check(ctx, name, 1); !errors.Is(err, lock.ErrInvalid) {
 			t.Errorf("a resource of %d bytes: %v", len(name), err)
 		}
 	}
 	// Different names stay different, even if they differ only in case, spaces or odd
 	// bytes.
 	for i, name := range []string{"R", "r ", "r\x00", "\xff", "é", "e\u0301", strings.Repeat("x", fence.MaxResourceLen), strings.Repeat("x", fence.MaxResourceLen-1)} {
-		must(t, d.check(ctx, name, lock.Token(i+1)))
+		must(t, check(ctx, name, lock.Token(i+1)))
 	}
 }
 
@@ -369,42 +376,49 @@ func race(t *testing.T, d *database) {
 	}
 	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			before := d.stock(t)
-			var newest atomic.Int64
-			newest.Store(int64(level)*1_000_000 + 3)
-			var accepted, stale, repeat atomic.Int64
-			var wg sync.WaitGroup
-			for w := range 8 {
-				wg.Go(func() {
-					for i := range 40 {
-						token := newest.Load() - int64(i%3) // older ones, too
-						if w%2 == 0 {
-							token = newest.Add(1)
-						}
-						err := d.sell(t.Context(), level, lock.Token(token), func() {
-							if i%8 == 0 {
-								time.Sleep(time.Millisecond)
-							}
-						})
-						switch {
-						case err == nil:
-							accepted.Add(1)
-						case errors.Is(err, fence.ErrStale):
-							stale.Add(1)
-						case again(err):
-							repeat.Add(1)
-						default:
-							t.Error(err)
-						}
+			raceHolders(t, int64(level)*1_000_000, d.stock, func(token lock.Token, pause func()) error {
+				return d.sell(t.Context(), level, token, pause)
+			})
+		})
+	}
+}
+
+// raceHolders sells with tokens above base, on any storage.
+func raceHolders(t *testing.T, base int64, stock func(*testing.T) int, sell func(token lock.Token, pause func()) error) {
+	before := stock(t)
+	var newest atomic.Int64
+	newest.Store(base + 3)
+	var accepted, stale, repeat atomic.Int64
+	var wg sync.WaitGroup
+	for w := range 8 {
+		wg.Go(func() {
+			for i := range 40 {
+				token := newest.Load() - int64(i%3) // older ones, too
+				if w%2 == 0 {
+					token = newest.Add(1)
+				}
+				err := sell(lock.Token(token), func() {
+					if i%8 == 0 {
+						time.Sleep(time.Millisecond)
 					}
 				})
-			}
-			wg.Wait()
-			t.Logf("%d accepted, %d stale, %d serialization failures and deadlocks", accepted.Load(), stale.Load(), repeat.Load())
-			if sold := before - d.stock(t); int64(sold) != accepted.Load() || sold == 0 {
-				t.Errorf("%d were accepted, and the stock shows %d", accepted.Load(), sold)
+				switch {
+				case err == nil:
+					accepted.Add(1)
+				case errors.Is(err, fence.ErrStale):
+					stale.Add(1)
+				case again(err):
+					repeat.Add(1)
+				default:
+					t.Error(err)
+				}
 			}
 		})
+	}
+	wg.Wait()
+	t.Logf("%d accepted, %d stale, %d serialization failures and deadlocks", accepted.Load(), stale.Load(), repeat.Load())
+	if sold := before - stock(t); int64(sold) != accepted.Load() || sold == 0 {
+		t.Errorf("%d were accepted, and the stock shows %d", accepted.Load(), sold)
 	}
 }
 

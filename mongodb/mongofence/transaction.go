@@ -1,0 +1,130 @@
+package mongofence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"slices"
+	"time"
+
+	"go.mongodb.org/mongo-driver/v2/mongo"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
+	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
+	"go.mongodb.org/mongo-driver/v2/mongo/readpref"
+
+	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/base/fencewrite"
+)
+
+const (
+	// retryTimeout outlasts a transaction that only the server can end, by default within 90 s.
+	retryTimeout   = 2 * time.Minute
+	cleanupTimeout = 5 * time.Second
+	// maxAborts limits the calls of a function that hides the error which aborts its transaction.
+	maxAborts = 10
+
+	labelTransient     = "TransientTransactionError"
+	labelUnknownCommit = "UnknownTransactionCommitResult"
+)
+
+// writer is one call of Write. It avoids the driver's WithTransaction, whose commits and rollbacks
+// have no time limit.
+type writer struct {
+	session   *mongo.Session
+	resource  string   // for errors
+	claims    []*claim // that may be registered
+	committed bool
+}
+
+// writerKey finds the writer in the Context of its transaction.
+type writerKey struct{}
+
+// run repeats the transaction until it commits or fails for good. lasting outlasts ctx.
+func (w *writer) run(ctx, lasting context.Context, body func(context.Context) error) error {
+	retrying, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	aborts := 0
+	for try := 0; ; try++ {
+		err := w.attempt(ctx, lasting, body)
+		w.committed = err == nil
+		if errors.Is(err, fence.ErrUnconfirmed) || !hasLabel(err, labelTransient) && !hasCode(err, codeInterrupted) {
+			return err
+		}
+		if hasCode(err, codeNoSuchTransaction) {
+			aborts++
+		}
+		if aborts == maxAborts {
+			return fmt.Errorf("fence %q: the server aborted the transaction %d times; the function must return the error of every operation: %w", w.resource, aborts, err)
+		}
+		if !backOff(retrying, try) {
+			return fmt.Errorf("%w: %w", retrying.Err(), err)
+		}
+	}
+}
+
+// attempt runs one transaction.
+//
+//go:noinline
+func (w *writer) attempt(ctx, lasting context.Context, body func(context.Context) error) error {
+	settings := options.Transaction().SetReadPreference(readpref.Primary()).SetReadConcern(readconcern.Snapshot()).SetWriteConcern(majority)
+	if err := w.session.StartTransaction(settings); err != nil {
+		return explain(w.resource, err)
+	}
+	defer w.rollBack(lasting)
+	if err := body(mongo.NewSessionContext(context.WithValue(ctx, writerKey{}, w), w.session)); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil {
+		return explain(w.resource, err)
+	}
+	return w.commit(lasting)
+}
+
+// rollBack leaves it to close if ctx has ended: the driver would drop the transaction unsent.
+func (w *writer) rollBack(ctx context.Context) {
+	if ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+	_ = w.session.AbortTransaction(ctx) // fails only if no transaction is running
+}
+
+// commit asks until it knows the outcome. The server carries out a repeated commit once.
+func (w *writer) commit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	for try := 0; ; try++ {
+		err := w.session.CommitTransaction(ctx)
+		unknown := hasLabel(err, labelUnknownCommit) || hasCode(err, codeInterrupted) || mongo.IsNetworkError(err) || mongo.IsTimeout(err)
+		if err == nil || !unknown && hasLabel(err, labelTransient) {
+			return explain(w.resource, err)
+		}
+		if !unknown || !backOff(ctx, try) {
+			return fencewrite.Unconfirmed(w.resource, err)
+		}
+	}
+}
+
+// backOff waits before a retry, and reports whether ctx allows one.
+func backOff(ctx context.Context, try int) bool {
+	select {
+	case <-time.After(rand.N(4 * time.Millisecond << min(try, 6))):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// calledFromWrite reports whether this goroutine is in the function of a Write. That finds a
+// nested call with the outer Context, which would wait for its own caller's transaction.
+func calledFromWrite() bool {
+	attempt := reflect.ValueOf((*writer).attempt).Pointer()
+	var stack [256]uintptr
+	return slices.ContainsFunc(stack[:runtime.Callers(0, stack[:])], func(pc uintptr) bool {
+		f := runtime.FuncForPC(pc - 1)
+		return f != nil && f.Entry() == attempt
+	})
+}
