@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
 // requestTimeout limits an Acquire, beyond the wait for a dead holder.
@@ -23,6 +24,7 @@ type benchmark struct {
 	*Options
 	result  Result
 	lockers [2]lock.Locker // the second is the peer, or the first again
+	skipped bool           // the store was not open at the start
 
 	plain, token *row
 	handOffs     []time.Duration
@@ -31,10 +33,11 @@ type benchmark struct {
 }
 
 func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
+	notOpen := optional.NotOpen(l) // first: the Guarantees are unknown until it is nil
 	g := l.Guarantees()
-	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}}
+	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, skipped: notOpen != nil}
 	b.plain, b.token = newRow(b, name), newRow(b, name+"+token", lock.WithToken())
-	b.result = Result{Name: name, Guarantees: g, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
+	b.result = Result{Name: name, Guarantees: g, Failed: notOpen, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
 	if peer := o.Peers[name]; peer != nil {
 		b.lockers[1] = peer
 	}
@@ -43,7 +46,7 @@ func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
 
 // run reports whether the measurement succeeded.
 func (b *benchmark) run(ctx context.Context, measure func(context.Context) error) bool {
-	if ctx.Err() != nil {
+	if b.skipped || ctx.Err() != nil {
 		return false
 	}
 	err := measure(ctx)

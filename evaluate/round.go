@@ -1,6 +1,7 @@
 package evaluate
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -71,7 +72,7 @@ func warmUp(ctx context.Context, rows []*row, o Options) {
 	discarded := newRows(lockers, &o)
 	runRound(ctx, discarded, &o)
 	for i, b := range benchmarksOf(discarded) {
-		all[i].result.Failed = b.result.Failed
+		all[i].result.Failed = cmp.Or(all[i].result.Failed, b.result.Failed)
 	}
 }
 

@@ -123,6 +123,7 @@ func TestWrite_ReplicaSet_Extra(t *testing.T) {
 	}{
 		{"first use by many", firstUse},
 		{"paused holder is ended", pausedHolder},
+		{"busy holder is overtaken", busyHolder},
 		{"equal token and other user wait", waiters},
 		{"late kill spares pooled sessions", lateKill},
 		{"client settings are ignored", clientSettings},
@@ -192,6 +193,33 @@ func pausedHolder(t *testing.T, s *shop) {
 	}
 	s.wantCount(t, "sales", 2)
 	s.wantCount(t, collectionName, 2)
+}
+
+func busyHolder(t *testing.T, s *shop) {
+	ctx, next := expect.Context(t), connect(t, s.url)
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	var accepted atomic.Int64
+	for range 16 {
+		writers.Go(func() {
+			for {
+				if err := Write(ctx, s.Database, "a", 5, s.sell); err != nil {
+					wantError(t, err, fence.ErrStale, "")
+					return
+				}
+				accepted.Add(1)
+			}
+		})
+	}
+	expect.Within(t, time.Minute, "32 writes", func() bool { return accepted.Load() >= 32 })
+	began := time.Now()
+	expect.OK(t, Raise(soon(t), next.Database, "a", 6))
+	t.Logf("the takeover took %v", time.Since(began))
+	sold, err := next.Collection("sales").CountDocuments(ctx, bson.M{})
+	expect.OK(t, err)
+	writers.Wait()
+	s.wantCount(t, "sales", sold)
+	s.wantCount(t, "sales", accepted.Load())
 }
 
 func waiters(t *testing.T, s *shop) {
