@@ -131,6 +131,7 @@ func TestWrite_ReplicaSet_Extra(t *testing.T) {
 		{"misuse fails at once", misuse},
 		{"retries write once", retries},
 		{"ctx ends during the commit", endDuringCommit},
+		{"lost commit blocks no successor", lostCommit},
 		{"election writes once", election},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -378,6 +379,13 @@ func endDuringCommit(t *testing.T, s *shop) {
 		t.Errorf("got %v, want only ErrUnconfirmed", err)
 	}
 	s.wantCount(t, "sales", 2)
+}
+
+func lostCommit(t *testing.T, s *shop) {
+	s.fail(t, "commitTransaction", 1, `"errorCode": 8`)
+	wantError(t, Write(soon(t), s.Database, "a", 5, s.sell), fence.ErrUnconfirmed, "")
+	expect.OK(t, Raise(soon(t), connect(t, s.url).Database, "a", 6))
+	s.wantCount(t, "sales", 0)
 }
 
 func election(t *testing.T, s *shop) {

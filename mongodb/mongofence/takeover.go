@@ -85,6 +85,9 @@ func (w *writer) close(ctx context.Context) {
 		defer close(done)
 		ctx := withoutSession(context.WithoutCancel(ctx))
 		w.rollBack(ctx)
+		if w.mayBeOpen && !w.committed { // the next holder needs the registrations to end it
+			return
+		}
 		ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 		defer cancel()
 		if w.unregister(ctx) {

@@ -37,6 +37,7 @@ type writer struct {
 	resource  string   // for errors
 	claims    []*claim // that may be registered
 	committed bool
+	mayBeOpen bool // a commit or rollback may not have reached the server
 }
 
 // writerKey finds the writer in the Context of its transaction.
@@ -85,12 +86,13 @@ func (w *writer) attempt(ctx, lasting context.Context, body func(context.Context
 
 // rollBack leaves it to close if ctx has ended: the driver would drop the transaction unsent.
 func (w *writer) rollBack(ctx context.Context) {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || !w.session.TransactionRunning() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
-	_ = w.session.AbortTransaction(ctx) // fails only if no transaction is running
+	_ = w.session.AbortTransaction(ctx) // the driver hides the command's error
+	w.mayBeOpen = w.mayBeOpen || ctx.Err() != nil
 }
 
 // commit asks until it knows the outcome. The server carries out a repeated commit once.
@@ -104,6 +106,7 @@ func (w *writer) commit(ctx context.Context) error {
 			return explain(w.resource, err)
 		}
 		if !unknown || !backOff(ctx, try) {
+			w.mayBeOpen = true
 			return fencewrite.Unconfirmed(w.resource, err)
 		}
 	}
