@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/memory"
@@ -134,6 +135,36 @@ func TestCompare_ErrorInWarmUp_IsReported(t *testing.T) {
 		})
 		if !errors.Is(r.Results[1].Failed, lock.ErrUnavailable) || slices.ContainsFunc(r.Ties, func(tie Tie) bool { return tie.A == "a" }) {
 			t.Errorf("want b's error, and no tie of a, which has no figures: %v\n%v", r.Ties, r)
+		}
+	})
+}
+
+var lateStoreIsUp atomic.Bool
+
+func init() {
+	driver.Register(func(context.Context, *driver.URL) (driver.Store, error) {
+		if !lateStoreIsUp.Load() {
+			return nil, lock.ErrUnavailable
+		}
+		return slowStore{memory.NewStore(), lock.FencingVolatile}, nil
+	}, "late")
+}
+
+func TestCompare_StoreOpensAfterTheStart_IsNotMeasured(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lateStoreIsUp.Store(false)
+		set, err := lock.Config{Lockers: map[string]lock.LockerConfig{"a": {URL: "late://", Purpose: lock.PurposeEfficiency, StartIfDown: true}}}.Open(t.Context())
+		expect.OK(t, err)
+		defer set.Close()
+		l, err := set.Locker("a")
+		expect.OK(t, err)
+		r, err := Compare(t.Context(), map[string]lock.Locker{"a": l}, Options{Rounds: 1, Callers: 2, Progress: func(string) {
+			lateStoreIsUp.Store(true)
+			time.Sleep(time.Minute)
+		}})
+		expect.OK(t, err)
+		if x := r.Results[0]; !errors.Is(x.Failed, lock.ErrUnavailable) || x.P50 != 0 {
+			t.Errorf("want ErrUnavailable and no figures:\n%v", r)
 		}
 	})
 }
