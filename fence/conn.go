@@ -72,7 +72,7 @@ func (d SQL) configure(ctx context.Context, conn sqlConn, mode fencing.Mode) (re
 		return "", fencing.SetBusyTimeout(ctx, conn)
 	case &fencing.MySQL:
 		limit := d.table.IdleSeconds(ctx)
-		if limit > 0 && mode == fencing.Shared {
+		if limit > 0 && mode != fencing.Exclusive {
 			return mysqlRestore, conn.Exec(ctx, fmt.Sprintf(mysqlSaveAndLimit, limit))
 		}
 		if limit > 0 {

@@ -220,18 +220,15 @@ func (d SQL) enter(db *sql.DB, resource string, token lock.Token, write func(tx 
 }
 
 func (d SQL) transact(ctx context.Context, db *sql.DB, mode fencing.Mode, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
-	conn, err := db.Conn(ctx)
+	s, err := d.openSession(ctx, db, mode)
 	if err != nil {
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
-	reset, err := d.configure(ctx, sqlConn{conn}, mode)
-	defer release(ctx, conn, reset)
-	if err != nil {
-		return fmt.Errorf("fence %q: %w", resource, err)
-	}
+	committed := false
+	defer func() { s.close(ctx, committed) }()
 	lasting, cancel := fencing.Outlast(ctx)
 	defer cancel()
-	tx, err := conn.BeginTx(lasting, nil)
+	tx, err := s.conn.BeginTx(lasting, nil)
 	if err != nil {
 		return fmt.Errorf("fence %q: %w", resource, err)
 	}
@@ -249,6 +246,7 @@ func (d SQL) transact(ctx context.Context, db *sql.DB, mode fencing.Mode, resour
 	go func() { answer <- tx.Commit() }() // which ignores the Context with some drivers
 	select {
 	case err = <-answer:
+		committed = err == nil
 		return fencing.Committed(resource, err)
 	case <-lasting.Done():
 		return fencing.Unconfirmed(resource, lasting.Err())

@@ -32,6 +32,7 @@ func TestShared_Postgres(t *testing.T) {
 	s.run(t, "successor without advisory locks", func(t *testing.T, s sharedServer) { takeOver(t, s, 0, 300*time.Millisecond) })
 	s.run(t, "transactions outlast a wait", func(t *testing.T, s sharedServer) { takeOver(t, s, time.Hour, 2*time.Second) })
 	s.run(t, "stopped in a statement", sharerStoppedInStatement)
+	s.run(t, "tables change", sharedTablesChange)
 	s.native = true
 	s.run(t, "pgx first use", firstUse)
 	s.run(t, "pgx nested", nestedCalls)
@@ -69,6 +70,7 @@ func sharedMySQLChecks(t *testing.T, s sharedServer, isolation string) {
 	db.SetMaxOpenConns(1)
 	const timeouts = "SELECT CONCAT_WS(' ', @@wait_timeout, @@net_read_timeout, @@net_write_timeout)"
 	var inside, after string
+	must(t, s.dialect.IdleTimeout(time.Minute).WriteShared(ctx, db, "'?\\\x00\xff", 1, func(*sql.Tx) error { return nil })) // its connection has other limits
 	must(t, s.dialect.WriteShared(ctx, db, "'?\\\x00\xff", 1, func(tx *sql.Tx) error { return tx.QueryRowContext(ctx, timeouts).Scan(&inside) }))
 	must(t, db.QueryRowContext(ctx, timeouts).Scan(&after))
 	if inside != "30 20 30" || after != "100 20 70" {
@@ -189,6 +191,26 @@ func sharerStoppedInStatement(t *testing.T, s sharedServer) {
 		t.Fatalf("the stopped writer got %v, want the successor to end its connection", err)
 	}
 	must(t, <-next)
+}
+
+// WriteShared assumes the table of its last call, and must notice when that is wrong.
+func sharedTablesChange(t *testing.T, s sharedServer) {
+	ctx, d := expect.Context(t), s.dialect.Table("moving")
+	db := connect(t, s.driver, s.dsn)
+	write := func() error { return d.WriteShared(ctx, db, "r", 5, func(*sql.Tx) error { return nil }) }
+	exec(t, s.admin, d.Schema()+"; GRANT ALL ON moving TO app; CREATE SCHEMA postgres; GRANT USAGE ON SCHEMA postgres TO app")
+	must(t, write())
+	exec(t, s.admin, "ALTER TABLE moving SET SCHEMA postgres") // outside the search_path of app
+	must(t, write())
+	exec(t, s.admin, "ALTER TABLE moving SET SCHEMA public")
+	must(t, write())
+	exec(t, s.admin, d.Table("postgres.moving").Schema()+"; GRANT ALL ON postgres.moving TO app; INSERT INTO postgres.moving VALUES ('r', 6)")
+	if err := write(); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("5 beside a second table with 6: %v, want ErrStale", err)
+	}
+	d = d.Table("public.moving")
+	must(t, write())
+	must(t, write())
 }
 
 func checkSharedNeedsRaise(t *testing.T, s sharedServer) {

@@ -42,7 +42,7 @@ SELECT json_build_object(
 	'shared', current_setting('interlock.fence_shared', true),
 	'role', quote_ident(current_user),
 	'tables', (
-		SELECT json_agg(json_build_object('schema', quote_ident(f.nspname), 'name', quote_ident(f.relname),
+		SELECT json_agg(json_build_object('schema', quote_ident(f.nspname), 'name', quote_ident(f.relname), 'visible', f.visible,
 			'usable', f.visible OR (
 					SELECT bool_and(pg_has_role(o, current_user, 'MEMBER') OR o = d.datdba OR pg_get_userbyid(o) = 'pg_database_owner')
 					FROM unnest(ARRAY[f.relowner, f.nspowner]) o, pg_catalog.pg_database d WHERE d.datname = current_database())
@@ -59,15 +59,20 @@ func (t Table) preparePostgres(ctx context.Context, conn Conn) (names []string, 
 	if err := conn.Scan(ctx, &reply, postgresPrepare, t.IdleSeconds(ctx), t.unqualified()); err != nil {
 		return nil, state, err
 	}
+	return t.parsePrepared(ctx, reply)
+}
+
+func (t Table) parsePrepared(ctx context.Context, reply string) (names []string, state postgresState, err error) {
 	var found struct {
 		Role     string `json:"role"`
 		Count    int    `json:"count"`
 		MayQueue bool   `json:"mayQueue"`
 		Shared   string `json:"shared"`
 		Tables   []struct {
-			Schema string `json:"schema"`
-			Name   string `json:"name"`
-			Usable bool   `json:"usable"`
+			Schema  string `json:"schema"`
+			Name    string `json:"name"`
+			Visible bool   `json:"visible"`
+			Usable  bool   `json:"usable"`
 		} `json:"tables"`
 	}
 	if err := json.Unmarshal([]byte(reply), &found); err != nil {
@@ -75,6 +80,7 @@ func (t Table) preparePostgres(ctx context.Context, conn Conn) (names []string, 
 	}
 	advisory := found.Count > 0 && found.Count <= maxShown
 	state = postgresState{show: advisory && t.IdleSeconds(ctx) > 0, mayShare: advisory && found.MayQueue, sharedKeys: strings.Fields(found.Shared)}
+	state.visible = t.unqualified() == "" || len(found.Tables) > 0 && found.Tables[0].Visible
 	if len(found.Tables) == 0 {
 		return []string{t.Name}, state, nil
 	}
@@ -93,13 +99,20 @@ type postgresState struct {
 	show       bool     // it shows its token to waiters
 	mayShare   bool     // it can queue behind a successor; if not, it runs alone
 	sharedKeys []string // of its earlier Shared checks
+	visible    bool     // Table.Name resolves to the first table
+	tried      string   // the reply of postgresTryShare, if that has run
 }
 
 // check locks the resource's row and returns its token.
 func (s postgresState) check(ctx context.Context, tx Conn, mode Mode, table, resource string, token lock.Token) (int64, error) {
+	if highest, err := strconv.ParseInt(s.tried, 10, 64); err == nil {
+		return highest, nil
+	}
 	row := newPostgresRow(table, resource, int64(token), s.show)
 	sharing := slices.Contains(s.sharedKeys, strconv.FormatInt(row.key, 10))
 	switch {
+	case s.tried != "":
+		return row.finishShare(ctx, tx, s.tried)
 	case sharing && mode == Exclusive:
 		return 0, errUpgrade
 	case sharing:

@@ -76,13 +76,23 @@ func searchIsDue(key int64) bool {
 	return lastSearch[uint64(key)%uint64(len(lastSearch))].Swap(now) != now
 }
 
+// shareQuery completes a statement that contains postgresTryShare.
+func (r postgresRow) shareQuery(statement, table string) (query string, searches bool) {
+	waiter := "false"
+	searches = searchIsDue(r.key)
+	if searches {
+		waiter = postgresRowWaiter
+	}
+	return strings.ReplaceAll(strings.Replace(statement, "{waiter}", waiter, 1), "{table}", table), searches
+}
+
 // share locks the row for a Shared transaction and returns its token, or 0 without a row.
 func (r postgresRow) share(ctx context.Context, tx Conn) (int64, error) {
-	waiter, args := "false", []any{r.resource, r.token, r.key, r.shown, r.goroutineKey}
-	if searchIsDue(r.key) {
-		waiter, args = postgresRowWaiter, append(args, r.table)
+	args := []any{r.resource, r.token, r.key, r.shown, r.goroutineKey}
+	query, searches := r.shareQuery(postgresTryShare, r.table)
+	if searches {
+		args = append(args, r.table)
 	}
-	query := strings.ReplaceAll(strings.Replace(postgresTryShare, "{waiter}", waiter, 1), "{table}", r.table)
 	var reply string
 	err := tx.Scan(ctx, &reply, query, args...)
 	switch {
@@ -90,9 +100,16 @@ func (r postgresRow) share(ctx context.Context, tx Conn) (int64, error) {
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case reply == rowAwaited: // queue for the key in the waiter's place, which stops new sharers
+	}
+	return r.finishShare(ctx, tx, reply)
+}
+
+// finishShare acts on the reply of postgresTryShare.
+func (r postgresRow) finishShare(ctx context.Context, tx Conn, reply string) (int64, error) {
+	switch reply {
+	case rowAwaited: // queue for the key in the waiter's place, which stops new sharers
 		return r.waitAndRaise(ctx, tx)
-	case reply == keyBusy:
+	case keyBusy:
 		if err := r.wait(ctx, tx, postgresWaitShared); err != nil {
 			return 0, err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/interlock-go/lock"
@@ -19,6 +20,9 @@ const (
 	// Shared needs the token to be stored already. Two transactions that share the row would
 	// deadlock if both went on to raise it.
 	Shared
+	// optimistic is Shared through postgresCombined. That can fail where Shared would not, for lack
+	// of a right or a table, so it is only for a transaction that can begin again.
+	optimistic
 )
 
 var errNotRaised = fmt.Errorf("%w: the token has not been raised; call Raise once before CheckShared, outside the transaction", lock.ErrInvalid)
@@ -43,14 +47,19 @@ var raising sync.Map
 // necessary. transact runs a function in a fenced transaction on pool.
 func WriteShared[Tx any](ctx context.Context, t Table, pool any, resource string, token lock.Token, write func(Tx) error, transact func(Mode, func(Tx) error) error) error {
 	key := callKey{pool: poolKey(pool), table: t.Name, resource: resource, token: token}
+	mode := optimistic
 	for attempt := 1; ; attempt++ {
 		called := false
-		err := transact(Shared, func(tx Tx) error {
+		err := transact(mode, func(tx Tx) error {
 			called = true
 			return write(tx)
 		})
 		if called || attempt == maxAttempts {
 			return err
+		}
+		if mode == optimistic && strings.HasPrefix(errclass.SQLState(err), "42") { // the class of those failures
+			mode = Shared
+			continue
 		}
 		if errors.Is(err, errNotRaised) {
 			err = raiseOnce(ctx, key, transact)

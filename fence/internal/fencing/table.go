@@ -87,7 +87,19 @@ func (t Table) Migrate(ctx context.Context, conn Conn) error {
 // Check locks a resource's token in the transaction tx. It returns the given token, or a greater
 // one that the database has seen.
 func (t Table) Check(ctx context.Context, tx Conn, mode Mode, resource string, token lock.Token) (lock.Token, error) {
-	tables, state, err := t.prepare(ctx, tx)
+	var (
+		tables []string
+		state  postgresState
+		err    error
+	)
+	if mode == optimistic && t.Dialect == &Postgres {
+		tables, state, err = t.prepareAndShare(ctx, tx, resource, token)
+	} else {
+		tables, state, err = t.prepare(ctx, tx)
+	}
+	if mode == optimistic {
+		mode = Shared
+	}
 	if err != nil {
 		return 0, fmt.Errorf("fence %q: %w", resource, err)
 	}
