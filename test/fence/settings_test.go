@@ -116,7 +116,8 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 
 		page, err := os.ReadFile("../../docs/storage.md")
 		must(t, err)
-		_, merge, _ := strings.Cut(string(page), "```sql")
+		_, merge, _ := strings.Cut(string(page), "To merge the tables")
+		_, merge, _ = strings.Cut(merge, "```sql")
 		merge, _, _ = strings.Cut(merge, "```")
 		exec(t, admin, merge+"CREATE SCHEMA backup; CREATE TABLE backup.interlock_fence AS TABLE interlock_fence")
 		api.refuses(t, 10)
