@@ -76,7 +76,7 @@ func urlMistakes(ctx context.Context, t *T) error {
 		{withParams(url, "renew=perhaps"), "renew"},
 		{withParams(url, "token_base=-1"), "token_base"},
 		{withParams(url, "owner"), ""},
-		{withParams(url, "&"), ""},
+		{withParams(url, "=1"), ""},
 		{url + "#frag", ""},
 		{strings.Replace(url, scheme, scheme+"i", 1), scheme + "i"},
 		{strings.TrimPrefix(url, scheme+":"), ""},

@@ -118,7 +118,7 @@ func whyNoProxy(u *driver.URL) string {
 		return "cannot proxy TLS that verifies the host name"
 	case u.Socket() != "":
 		return noSocketProxy
-	case redis && (len(u.Hosts) > 1 || u.Has("sentinel") || u.Has("master_name") || u.Bool("cluster", false)):
+	case redis && (len(u.Hosts) > 1 || slices.ContainsFunc([]string{"sentinel", "master_name", "master_set", "sentinelMasterId"}, u.Has) || u.Bool("cluster", false)):
 		return "Cluster and Sentinel redirect clients past a proxy"
 	case len(u.Hosts) == 0, slices.ContainsFunc([]string{"host", "hostaddr", "port", "addr", "socket", "socketPath", "unix_socket", "unix_sock"}, u.Has),
 		postgres && defaultPort && u.Str("service", os.Getenv("PGSERVICE"))+os.Getenv("PGPORT") != "":
