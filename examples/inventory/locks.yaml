@@ -3,6 +3,8 @@ lockers:
   reports:
     url: redis://localhost:6379?prefix=shop
     purpose: efficiency
+    # To start while this store is down, unless stock has the same URL:
+    # start_if_down: true
 
   # A second holder could oversell, so a store without fencing tokens is refused at startup.
   stock:

@@ -10,8 +10,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
@@ -28,25 +31,31 @@ import (
 	_ "github.com/interlock-go/lock/s3"
 )
 
-var errUsage = errors.New("usage: inventory migrate | restock SKU N | reserve SKU N ORDER | report SKU")
+var errUsage = errors.New("usage: inventory migrate | restock SKU N | reserve SKU N ORDER | report SKU | serve HOST:PORT")
+
+// timeout limits the start-up, and each command or request.
+const timeout = time.Minute
 
 func main() {
 	log.SetFlags(0)
 	configFile := cmp.Or(os.Getenv("LOCKS_FILE"), "locks.yaml")
-	if err := run(context.Background(), os.Stdout, os.Getenv("DATABASE_URL"), configFile, os.Args[1:]); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, os.Stdout, os.Getenv("DATABASE_URL"), configFile, os.Args[1:])
+	stop()
+	if err != nil {
 		log.Fatal(err)
 	}
 }
 
 func run(ctx context.Context, out io.Writer, databaseURL, configFile string, args []string) error {
-	argCount := map[string]int{"migrate": 1, "report": 2, "restock": 3, "reserve": 4}
+	argCount := map[string]int{"migrate": 1, "report": 2, "restock": 3, "reserve": 4, "serve": 2}
 	if len(args) == 0 || len(args) != argCount[args[0]] {
 		return errUsage
 	}
 	if databaseURL == "" {
 		return errors.New("DATABASE_URL is not set")
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	db, err := sql.Open("pgx", databaseURL)
@@ -56,10 +65,10 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 	defer db.Close()
 	repo := Postgres{DB: db}
 	if args[0] == "migrate" {
-		return repo.Migrate(ctx)
+		return repo.Migrate(limited)
 	}
 
-	locks, err := openLocks(ctx, configFile)
+	locks, err := openLocks(limited, configFile, lock.Logger(slog.Default()))
 	if err != nil {
 		return err
 	}
@@ -68,7 +77,10 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 	if err != nil {
 		return err
 	}
-	return dispatch(ctx, out, service, args)
+	if args[0] == "serve" {
+		return serve(ctx, out, service, args[1])
+	}
+	return dispatch(limited, out, service, args)
 }
 
 func dispatch(ctx context.Context, out io.Writer, service *Service, args []string) error {

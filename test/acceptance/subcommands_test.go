@@ -12,18 +12,19 @@ import (
 
 // subcommands each check what one of them does with a URL.
 var subcommands = map[string]func(*workspace, variant){
-	"run":     checkRun,
-	"status":  checkStatus,
-	"list":    checkList,
-	"watch":   checkWatch,
-	"break":   checkBreak,
-	"forget":  checkForget,
-	"doctor":  checkDoctor,
-	"bench":   checkBench,
-	"torture": checkTorture,
-	"acquire": checkAcquire,
-	"extend":  checkExtend,
-	"release": checkRelease,
+	"run":          checkRun,
+	"status":       checkStatus,
+	"list":         checkList,
+	"watch":        checkWatch,
+	"break":        checkBreak,
+	"forget":       checkForget,
+	"copy-records": checkCopyRecords,
+	"doctor":       checkDoctor,
+	"bench":        checkBench,
+	"torture":      checkTorture,
+	"acquire":      checkAcquire,
+	"extend":       checkExtend,
+	"release":      checkRelease,
 }
 
 func TestEverySubcommandIsCovered(t *testing.T) {

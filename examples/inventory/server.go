@@ -1,0 +1,67 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/fence"
+)
+
+// serve answers requests at addr until ctx ends, and then finishes those that have begun.
+func serve(ctx context.Context, out io.Writer, service *Service, addr string) error {
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "listening at http://%s\n", listener.Addr())
+
+	mux := http.NewServeMux()
+	mux.Handle("POST /restock/{sku}/{quantity}", handler(service, "restock"))
+	mux.Handle("POST /reserve/{sku}/{quantity}/{order}", handler(service, "reserve"))
+	mux.Handle("GET /report/{sku}", handler(service, "report"))
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: timeout}
+
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+		defer cancel()
+		return server.Shutdown(ctx)
+	}
+}
+
+func handler(service *Service, command string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		defer cancel()
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		args := []string{command, r.PathValue("sku"), r.PathValue("quantity"), r.PathValue("order")}
+		if err := dispatch(ctx, w, service, args); err != nil {
+			http.Error(w, err.Error(), httpStatus(err))
+		}
+	}
+}
+
+func httpStatus(err error) int {
+	switch {
+	case errors.Is(err, ErrQuantity), errors.Is(err, lock.ErrInvalid):
+		return http.StatusBadRequest
+	case errors.Is(err, ErrUnknownSKU):
+		return http.StatusNotFound
+	case errors.Is(err, ErrOutOfStock), errors.Is(err, ErrConflict):
+		return http.StatusConflict
+	case errors.Is(err, lock.ErrLost), errors.Is(err, fence.ErrUnconfirmed):
+		return http.StatusInternalServerError // the write may have been committed
+	case errors.Is(err, fence.ErrStale), errors.Is(err, lock.ErrHeld), errors.Is(err, lock.ErrUnavailable):
+		return http.StatusServiceUnavailable // nothing was written, so another instance may try
+	}
+	return http.StatusInternalServerError
+}
