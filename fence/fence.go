@@ -170,7 +170,7 @@ func (d SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token lock.
 //
 //	err := fence.Postgres.CheckTx(ctx, tx.Statement.ConnPool.(fence.Tx), "sku:42", token)
 func (d SQL) CheckTx(ctx context.Context, tx Tx, resource string, token lock.Token) error {
-	return d.check(ctx, tx, fencing.Exclusive, resource, token)
+	return d.check(ctx, tx, fencing.Transferable, resource, token)
 }
 
 func (d SQL) check(ctx context.Context, tx Tx, mode fencing.Mode, resource string, token lock.Token) error {

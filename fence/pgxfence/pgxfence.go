@@ -54,7 +54,7 @@ func Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) er
 
 // Check is [Check] with f's settings.
 func (f Fence) Check(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) error {
-	return f.check(ctx, tx, fencing.Exclusive, resource, token)
+	return f.check(ctx, tx, fencing.Transferable, resource, token)
 }
 
 func (f Fence) check(ctx context.Context, tx pgx.Tx, mode fencing.Mode, resource string, token lock.Token) error {
@@ -89,7 +89,11 @@ func (f Fence) Write(ctx context.Context, db Beginner, resource string, token lo
 		return err
 	}
 	defer leave()
-	return f.transact(ctx, db, fencing.Exclusive, resource, token, write)
+	mode := fencing.Exclusive
+	if _, ok := db.(pgx.Tx); ok { // the user's transaction outlasts the savepoint
+		mode = fencing.Transferable
+	}
+	return f.transact(ctx, db, mode, resource, token, write)
 }
 
 // enter refuses invalid arguments and nested calls.

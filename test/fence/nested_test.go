@@ -50,6 +50,9 @@ func nestedCalls(t *testing.T, s sharedServer) {
 					if isCheck {
 						err = want(innerShared || !outerShared, check())
 					}
+					if outer == "Check" { // see callAfterCheckQueues
+						return err
+					}
 					works := outerShared && innerShared && (isCheck || outer == "CheckShared")
 					return errors.Join(err, want(works, calls[inner](ctx, resource, 5, writeNothing)))
 				})
@@ -59,6 +62,19 @@ func nestedCalls(t *testing.T, s sharedServer) {
 			})
 		}
 	}
+}
+
+// A program may check a transaction, pass it to another goroutine, and begin the next one.
+func callAfterCheckQueues(t *testing.T, s sharedServer) {
+	db, ctx := connect(t, s.driver, s.dsn), expect.Context(t)
+	commits := make(chan error, 2)
+	for range cap(commits) { // the first has its turn at once, and the second after a wait
+		tx, err := db.BeginTx(ctx, nil)
+		must(t, err)
+		must(t, s.dialect.Check(ctx, tx, t.Name(), 5))
+		time.AfterFunc(1300*time.Millisecond, func() { commits <- tx.Commit() }) // later than a nested call fails
+	}
+	must(t, errors.Join(s.dialect.Raise(ctx, db, t.Name(), 5), <-commits, <-commits))
 }
 
 func nestedBehindSuccessor(t *testing.T, s sharedServer) {

@@ -90,6 +90,7 @@ func sharedChecks(t *testing.T, s sharedServer, parameter func(level string) str
 	s.run(t, "nested", nestedCalls)
 	s.run(t, "nested behind a successor", nestedBehindSuccessor)
 	s.run(t, "not nested", othersQueue)
+	s.run(t, "call after Check queues", callAfterCheckQueues)
 }
 
 // startWriters makes n calls, and returns once open of them are in their transactions at the same

@@ -73,6 +73,9 @@ func checkMySQL(ctx context.Context, tx MySQLConn, mode Mode, table, resource st
 	if _, err := fmt.Sscan(reply, &highest, &checked.connection, &checked.database); err != nil {
 		return 0, fmt.Errorf("read the token: %w", err)
 	}
+	if mode == Transferable {
+		return highest, nil
+	}
 	mysqlMu.Lock()
 	mysqlChecked[key] = append(mysqlChecked[key], checked)
 	mysqlMu.Unlock()
@@ -83,7 +86,7 @@ func checkMySQL(ctx context.Context, tx MySQLConn, mode Mode, table, resource st
 func lockMySQLRow(ctx context.Context, tx MySQLConn, mode Mode, table, resource string, token lock.Token) (reply string, err error) {
 	s, args := MySQL.For(table), []any{[]byte(resource)}
 	query := s.Share
-	if mode == Exclusive {
+	if mode != Shared {
 		query = s.Highest
 		if err := tx.Exec(ctx, s.Raise, []byte(resource), int64(token)); err != nil {
 			return "", err
@@ -118,7 +121,7 @@ func findOuter(ctx context.Context, tx Conn, mode Mode, key callKey) (outer MySQ
 		}
 		if other.connection != connection {
 			outer = other.tx
-		} else if other.mode == Shared && mode == Exclusive {
+		} else if other.mode == Shared && mode != Shared {
 			return nil, errUpgrade
 		}
 	}

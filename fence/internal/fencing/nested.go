@@ -12,7 +12,8 @@ import (
 )
 
 // A call is nested if its goroutine has another transaction open for the same resource and
-// token. It would wait for itself, and the database sees no deadlock in that.
+// token, unless that is Transferable. It would wait for itself, and the database sees no
+// deadlock in that.
 //
 // A Write inside a Write on one pool is refused before it takes a connection. In other cases
 // only the server can say whether both transactions use one database: see postgresWaitForOuter

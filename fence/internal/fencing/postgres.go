@@ -109,11 +109,12 @@ func (s postgresState) check(ctx context.Context, tx Conn, mode Mode, table, res
 		return highest, nil
 	}
 	row := newPostgresRow(table, resource, int64(token), s.show)
+	row.transferable = mode == Transferable
 	sharing := slices.Contains(s.sharedKeys, strconv.FormatInt(row.key, 10))
 	switch {
 	case s.tried != "":
 		return row.finishShare(ctx, tx, s.tried)
-	case sharing && mode == Exclusive:
+	case sharing && mode != Shared:
 		return 0, errUpgrade
 	case sharing:
 		return row.shareRow(ctx, tx)

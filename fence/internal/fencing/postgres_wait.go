@@ -23,19 +23,22 @@ import (
 const maxShown = 16
 
 // postgresTryRaise is Postgres.Raise that also returns no row if another transaction has the
-// key, $3. $4 is the goroutine's key.
+// key, $3. $4 is the goroutine's key, or NULL.
 const postgresTryRaise = `INSERT INTO {table} (resource, token) SELECT $1::bytea, $2::bigint
-	WHERE CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared(($3)::bigint # $2::bigint), pg_try_advisory_xact_lock(($4)::bigint)) = 0
+	WHERE CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared(($3)::bigint # $2::bigint), pg_try_advisory_xact_lock(($4)::bigint)) < 2
 		THEN pg_try_advisory_xact_lock(($3)::bigint) END
 	ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING token`
 
 // postgresWaitForOuter begins each wait. A transaction also locks a key for its goroutine, resource
 // and token, args[3]. If another keeps that key for args[4] milliseconds, the call is nested.
+// If args[5] is 0, an exception gives the key back.
 const postgresWaitForOuter = `BEGIN
 	PERFORM set_config('lock_timeout', args[4]::text, true);
 	PERFORM pg_advisory_xact_lock(args[3]);
 	PERFORM set_config('lock_timeout', own, true);
-EXCEPTION WHEN lock_not_available THEN
+	IF args[5] = 0 THEN RAISE object_in_use; END IF;
+EXCEPTION WHEN object_in_use THEN NULL;
+WHEN lock_not_available THEN
 	RAISE '` + nestedMessage + `';
 END;`
 
@@ -80,6 +83,7 @@ type postgresRow struct {
 	shown        int64 // the token, or 0 if the transaction neither ends others nor may be ended
 	key          int64
 	goroutineKey int64
+	transferable bool // the transaction does not keep goroutineKey
 }
 
 // processID tells this process's goroutines from those of others.
@@ -102,7 +106,8 @@ func advisoryKey(text string) int64 {
 
 // raiseShown is Statements.raise for Postgres with the advisory locks.
 func (r postgresRow) raiseShown(ctx context.Context, tx Conn) (highest int64, err error) {
-	err = tx.Scan(ctx, &highest, strings.ReplaceAll(postgresTryRaise, "{table}", r.table), r.resource, r.token, r.key, r.goroutineKey)
+	goroutineKey := sql.NullInt64{Int64: r.goroutineKey, Valid: !r.transferable}
+	err = tx.Scan(ctx, &highest, strings.ReplaceAll(postgresTryRaise, "{table}", r.table), r.resource, r.token, r.key, goroutineKey)
 	if !errors.Is(err, sql.ErrNoRows) {
 		return highest, err
 	}
@@ -118,7 +123,11 @@ func (r postgresRow) waitAndRaise(ctx context.Context, tx Conn) (int64, error) {
 
 // wait runs postgresWait or postgresWaitShared.
 func (r postgresRow) wait(ctx context.Context, tx Conn, block string) error {
-	args := fmt.Sprintf("{%d,%d,%d,%d}", r.key, r.shown, r.goroutineKey, nestedTimeout.Milliseconds())
+	keep := 1
+	if r.transferable {
+		keep = 0
+	}
+	args := fmt.Sprintf("{%d,%d,%d,%d,%d}", r.key, r.shown, r.goroutineKey, nestedTimeout.Milliseconds(), keep)
 	if err := tx.Exec(ctx, "SELECT set_config('interlock.fence_wait', $1, true)", args); err != nil {
 		return err
 	}

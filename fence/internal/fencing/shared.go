@@ -17,6 +17,9 @@ type Mode int
 const (
 	// Exclusive raises the token.
 	Exclusive Mode = iota
+	// Transferable is Exclusive in the user's own transaction, which another goroutine may finish.
+	// So this goroutine's next call is not nested in it, and waits for it like any other.
+	Transferable
 	// Shared needs the token to be stored already. Two transactions that share the row would
 	// deadlock if both went on to raise it.
 	Shared
