@@ -25,7 +25,7 @@ type LockerConfig struct {
 	URL     Secret  `json:"url" yaml:"url"`
 	Purpose Purpose `json:"purpose" yaml:"purpose"`
 
-	Fencing Fencing       `json:"fencing,omitempty" yaml:"fencing,omitempty" mapstructure:"-"`
+	Fencing Fencing       `json:"fencing,omitempty" yaml:"fencing,omitempty"`
 	Shared  bool          `json:"shared,omitempty" yaml:"shared,omitempty"`
 	Slots   bool          `json:"slots,omitempty" yaml:"slots,omitempty"`
 	Records bool          `json:"records,omitempty" yaml:"records,omitempty"`
@@ -37,15 +37,6 @@ type LockerConfig struct {
 	SecondURL   Secret        `json:"second_url,omitempty" yaml:"second_url,omitempty" toml:"second_url" mapstructure:"second_url" koanf:"second_url"`
 	CopyRecords textlist.List `json:"copy_records,omitzero" yaml:"copy_records,omitempty" toml:"copy_records" mapstructure:"copy_records" koanf:"copy_records"`
 	StartIfDown bool          `json:"start_if_down,omitempty" yaml:"start_if_down,omitempty" toml:"start_if_down" mapstructure:"start_if_down" koanf:"start_if_down"`
-
-	viperKeys `json:"-" yaml:"-" toml:"-" mapstructure:",squash"`
-}
-
-// viperKeys receives the key "fencing" from viper, whose decoder (mapstructure before v2.5) cannot
-// turn a word into a number, and calls no method that could. The field must be exported for the
-// decoder, but LockerConfig.Fencing shadows it.
-type viperKeys struct {
-	Fencing string `xml:"-"`
 }
 
 // Purpose says how much harm a second holder would do.
@@ -65,7 +56,6 @@ const (
 // *LockerConfig in a struct when the verb does not fit a pointer, such as %s.
 func (e LockerConfig) Format(f fmt.State, verb rune) {
 	type bare LockerConfig
-	e.Fencing, _ = e.fencing()
 	fmt.Fprintf(f, fmt.FormatString(f, verb), bare(e))
 }
 
@@ -87,10 +77,6 @@ func (e LockerConfig) parse(name string) (*entryConfig, []error) {
 	var mistakes []error
 	mistake := func(format string, args ...any) {
 		mistakes = append(mistakes, fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...)))
-	}
-	var err error
-	if e.Fencing, err = e.fencing(); err != nil {
-		mistakes = append(mistakes, err)
 	}
 	e.Purpose = Purpose(strings.ToLower(strings.TrimSpace(string(e.Purpose))))
 	switch e.Purpose {
@@ -131,18 +117,6 @@ func (e LockerConfig) parse(name string) (*entryConfig, []error) {
 		parsed.ttls = append(parsed.ttls, ttl)
 	}
 	return parsed, mistakes
-}
-
-// fencing returns the entry's level, whichever decoder has read it. If both viper and the program
-// have set one, the higher counts.
-func (e LockerConfig) fencing() (Fencing, error) {
-	text := cmp.Or(e.viperKeys.Fencing, "none")
-	if n, err := strconv.ParseUint(text, 10, 8); err == nil { // a constant that was given to viper
-		return max(e.Fencing, Fencing(n)), nil
-	}
-	var level Fencing
-	err := level.UnmarshalText([]byte(text))
-	return max(e.Fencing, level), err
 }
 
 // entryErrors names the entries before each error that is not nil, and joins the errors.

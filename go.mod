@@ -4,6 +4,8 @@ go 1.26.0
 
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
+	// Only a test imports it. viper would select 2.4, which cannot decode a fencing level.
+	github.com/go-viper/mapstructure/v2 v2.5.0
 	github.com/go-zookeeper/zk v1.0.4
 	github.com/jackc/pgpassfile v1.0.0
 	// 5.12 fixes a bypass of channel_binding and require_auth (GHSA-95fj-3fxw-g62g), and 5.13

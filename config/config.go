@@ -89,9 +89,6 @@ type Config = lock.Config
 //	SecondURL   Secret // during a move, hold each lock on this store too; tokens come from URL
 //	CopyRecords List   // with SecondURL, the jobs whose records are copied between the stores
 //	StartIfDown bool   // for Efficiency, let Open succeed while the store is unavailable
-//
-// viper cannot decode a word into Fencing, and leaves that field 0. The Entry keeps the level
-// for Open in an unexported field, which encoders omit.
 type Entry = lock.LockerConfig
 
 // List is a comparable list of up to 64 texts:

@@ -1,7 +1,9 @@
 package driver
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -115,4 +117,14 @@ func (f *Fencing) UnmarshalText(text []byte) error {
 		}
 	}
 	return fmt.Errorf("%w: fencing level %q (have %s)", ErrInvalid, text, strings.Join(fencingNames[:], ", "))
+}
+
+// UnmarshalMapstructure lets viper decode a level without a decode hook. It accepts the
+// level's name or number.
+func (f *Fencing) UnmarshalMapstructure(value any) error {
+	text := cmp.Or(fmt.Sprint(value), "none") // a hook passes a *Fencing, which prints its name
+	if n, err := strconv.ParseUint(text, 10, 8); err == nil {
+		text = Fencing(n).String()
+	}
+	return f.UnmarshalText([]byte(text))
 }

@@ -95,12 +95,12 @@ func eachDecoder(t *testing.T, test func(*testing.T, decoder)) {
 func TestDecode_EveryKey_ReachesItsField(t *testing.T) {
 	want := config.Entry{
 		URL: "memory://a", SecondURL: "memory://b", Purpose: config.Efficiency, TTLs: config.List{"10s", "5m"}, CopyRecords: config.List{"Daily, weekly"},
-		Shared: true, Slots: true, Records: true, Tickets: true, Leader: true, Extend: true, StartIfDown: true,
+		Shared: true, Slots: true, Records: true, Tickets: true, Leader: true, Extend: true, StartIfDown: true, Fencing: lock.FencingDurable,
 	}
 	eachDecoder(t, func(t *testing.T, d decoder) {
 		c, err := d.decode(t, "a", keys{
 			"url": "memory://a", "second_url": "memory://b", "purpose": "efficiency", "ttls": []string{"10s", "5m"}, "copy_records": "Daily, weekly",
-			"shared": true, "slots": true, "records": true, "tickets": true, "leader": true, "extend": true, "start_if_down": true,
+			"shared": true, "slots": true, "records": true, "tickets": true, "leader": true, "extend": true, "start_if_down": true, "fencing": "durable",
 		})
 		if err != nil || c.Lockers["a"] != want {
 			t.Errorf("got %+v, %v; want %+v", c, err, want)

@@ -11,8 +11,8 @@ import (
 // List is a list of texts. Empty items do not count. If there is only one item, commas divide
 // it, as in an environment variable.
 //
-// It is an array because that is the only comparable type into which mapstructure before v2.5,
-// and so viper and koanf, decode both a list and a text. They call none of its methods.
+// It is an array because that is the only comparable type into which every version of
+// mapstructure, and so of viper and koanf, decodes both a list and a text.
 type List [64]string
 
 // Items returns the items of l.
