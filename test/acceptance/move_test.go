@@ -93,8 +93,8 @@ func (r *rollout) move(to string, withJobs bool) {
 	c := r.configs[0]
 	from := c.stock.first
 	advice := r.interlock("doctor", "--url", from, "--second-url", to).exits(0, 1).output()
-	if base := regexp.MustCompile(`token_base=\d+`).FindString(advice); base != "" {
-		to = catalog.WithQuery(to, base)
+	if base := regexp.MustCompile(`second URL is the new store, set (token_base=\d+)`).FindStringSubmatch(advice); base != nil {
+		to = catalog.WithQuery(to, base[1])
 	}
 	step := func(urls storeURLs) (refused int64) {
 		if c.stock = urls; withJobs {

@@ -72,12 +72,13 @@ var plan = []stage{
 	{"simulators", gateTier, []step{{in: "test/sim", skip: long, mode: noRace}}},
 	{"server-checks", gateOnly, []step{
 		{in: "...", run: "^TestConformance.*" + extra, subtests: serverChecks, extra: true, serial: true},
+		{in: "mongodb/mongofence", run: "^TestWrite_ReplicaSet" + extra, extra: true},
 	}},
 	{"operations-sample", gateOnly, []step{
 		{script: command("scripts/operations", "-skip=Mutants", "-sample")},
 	}},
 	{"acceptance-sample", gateOnly, []step{
-		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery")},
+		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
 	{"last-release", gateOnly, []step{
 		{script: command("scripts/compat", "-run=^Test(API|MixedVersions|OldestVersions_Documented)$", "-last"), extra: true},
