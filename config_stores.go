@@ -138,7 +138,7 @@ func (g *entryGroup) advise(current *capabilities, entries ...*entryConfig) erro
 	}
 	for _, c := range current.stores() {
 		if longest := g.longestTTL(current, entries); c.Backend == "zookeeper" && longest > c.MaxTTL {
-			advice += "; ZooKeeper needs a maxSessionTimeout of " + longest.String()
+			return errors.New(advice + "; ZooKeeper needs a maxSessionTimeout of " + longest.String())
 		}
 	}
 	return errors.New(advice)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
@@ -87,7 +88,7 @@ func TestCompare_TwoEqualStoresAndASlowerOne_OnlyTheEqualTie(t *testing.T) {
 	for name, machine := range map[string]func(time.Duration) time.Duration{
 		"steady": func(time.Duration) time.Duration { return 0 },
 		"drift":  func(now time.Duration) time.Duration { return now / 2000 },
-		"step":   func(now time.Duration) time.Duration { return min(now/(6*time.Second), 1) * 5 * time.Millisecond },
+		"step":   func(now time.Duration) time.Duration { return min(now.Truncate(6*time.Second), 5*time.Millisecond) },
 		"noise": func(now time.Duration) time.Duration {
 			return time.Duration(rand.New(rand.NewPCG(1, uint64(now/(20*time.Millisecond)))).IntN(500)) * time.Microsecond
 		},
@@ -153,7 +154,7 @@ func init() {
 func TestCompare_StoreOpensAfterTheStart_IsNotMeasured(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		lateStoreIsUp.Store(false)
-		set, err := lock.Config{Lockers: map[string]lock.LockerConfig{"a": {URL: "late://", Purpose: lock.PurposeEfficiency, StartIfDown: true}}}.Open(t.Context())
+		set, err := config.Config{Lockers: map[string]config.Entry{"a": {URL: "late://", Purpose: config.Efficiency, StartIfDown: true}}}.Open(t.Context())
 		expect.OK(t, err)
 		defer set.Close()
 		l, err := set.Locker("a")

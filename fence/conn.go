@@ -56,7 +56,7 @@ func (c sqlConn) InProgress() bool {
 	tx, ok := c.conn.(interface {
 		StmtContext(ctx context.Context, stmt *sql.Stmt) *sql.Stmt
 	})
-	return ok && !errors.Is(tx.StmtContext(context.Background(), new(sql.Stmt)).Close(), sql.ErrTxDone)
+	return ok && !errors.Is(tx.StmtContext(context.Background(), new(sql.Stmt)).Close(), sql.ErrTxDone) //nolint:sqlclosecheck // Close returns the refusal
 }
 
 func (c sqlConn) Wrapped() bool {

@@ -118,7 +118,7 @@ func openEntry(t *testing.T, e config.Entry, opts ...lock.SetupOption) (lock.Loc
 	return set.Locker("shop")
 }
 
-func openURLs(t *testing.T, url, second lock.Secret, opts ...lock.SetupOption) lock.Locker {
+func openURLs(t *testing.T, url, second config.Secret, opts ...lock.SetupOption) lock.Locker {
 	t.Helper()
 	l, err := openEntry(t, config.Entry{URL: url, SecondURL: second}, opts...)
 	expect.OK(t, err)
@@ -161,7 +161,7 @@ func (b *logBuffer) want(t *testing.T, times int, text string) {
 func TestSecondURL_TokenBase_OnlyTheFirstCountsOnce(t *testing.T) {
 	inEachOrder(t, func(t *testing.T, old, _ *server) {
 		for i, c := range []struct {
-			first, second lock.Secret
+			first, second config.Secret
 			opts          []lock.SetupOption
 			want          int64
 		}{
@@ -185,7 +185,7 @@ func TestSecondURL_TokenBase_OnlyTheFirstCountsOnce(t *testing.T) {
 func TestSecondURL_SettingsInEitherURL_ApplyOnceToBothStores(t *testing.T) {
 	const settings = "?ttl=10s&grace=3s&owner=me&max_hold=1m"
 	inEachOrder(t, func(t *testing.T, old, next *server) {
-		for _, q := range [][2]lock.Secret{{settings, ""}, {"", settings}, {settings, "?ttl=10000ms&grace=3s"}} {
+		for _, q := range [][2]config.Secret{{settings, ""}, {"", settings}, {settings, "?ttl=10000ms&grace=3s"}} {
 			h := take(t, openURLs(t, oldURL+q[0], newURL+q[1]), "n")
 			began := time.Now()
 			for _, s := range []*server{old, next} {
@@ -206,7 +206,7 @@ func TestSecondURL_Mistake_IsRefusedAtOpen(t *testing.T) {
 	inEachOrder(t, func(t *testing.T, _, next *server) {
 		next.traits.MaxTTL, next.traits.Fencing = 20*time.Second, lock.FencingNone
 		for _, c := range []struct {
-			first, second lock.Secret
+			first, second config.Secret
 			want          error
 			text          string
 		}{

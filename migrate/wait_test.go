@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
 )
@@ -18,7 +19,7 @@ func TestAcquire_BesideBusyCallersOfOneStore_EverybodyGetsTurns(t *testing.T) {
 		defer cancel()
 		var holders atomic.Int32
 		var wg sync.WaitGroup
-		for i, urls := range [][2]lock.Secret{{oldURL}, {oldURL}, {oldURL}, {oldURL, newURL}, {newURL, oldURL}} {
+		for i, urls := range [][2]config.Secret{{oldURL}, {oldURL}, {oldURL}, {oldURL, newURL}, {newURL, oldURL}} {
 			l := openURLs(t, urls[0]+"?ttl=8s", urls[1])
 			wg.Go(func() {
 				turns := 0

@@ -227,11 +227,12 @@ func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSO
 		return nil
 	}
 	var b strings.Builder
-	if len(all) == 0 && whole {
+	switch {
+	case len(all) == 0 && whole:
 		fmt.Fprintf(&b, "%s: no problems found\n", e.label())
-	} else if whole && !hasProblem(all) {
+	case whole && !hasProblem(all):
 		fmt.Fprintf(&b, "%s: no problems found, but some checks were skipped\n", e.label())
-	} else if e.role != "" && len(all) > 0 {
+	case e.role != "" && len(all) > 0:
 		fmt.Fprintf(&b, "%s:\n", e.label())
 	}
 	for _, f := range all {

@@ -78,7 +78,7 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 		return err
 	}
 	if args[0] == "serve" {
-		return serve(ctx, out, service, args[1])
+		return serve(ctx, out, service, args[1]) //nolint:gosec // argCount has checked the length
 	}
 	return dispatch(limited, out, service, args)
 }
