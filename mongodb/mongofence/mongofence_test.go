@@ -344,6 +344,7 @@ func retries(t *testing.T, s *shop) {
 		{"find", `"errorCode": 112`, 4},
 		{"find", `"errorCode": 11601`, 4},
 		{"commitTransaction", `"errorCode": 251`, 4},
+		{"commitTransaction", `"errorCode": 251, "errorLabels": []`, 1},
 		{"commitTransaction", `"closeConnection": true`, 1},
 		{"commitTransaction", unacknowledged, 1},
 		{"commitTransaction", `"writeConcernError": {"code": 11601, "errmsg": "interrupted"}`, 1},

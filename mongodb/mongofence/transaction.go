@@ -105,6 +105,8 @@ func (w *writer) commit(ctx context.Context) error {
 		if err == nil || !unknown && hasLabel(err, labelTransient) {
 			return explain(w.resource, err)
 		}
+		// Without the label, no majority has confirmed the abort: a kill can interrupt that wait too.
+		unknown = unknown || hasCode(err, codeNoSuchTransaction)
 		if !unknown || !backOff(ctx, try) {
 			w.mayBeOpen = true
 			return fencewrite.Unconfirmed(w.resource, err)
