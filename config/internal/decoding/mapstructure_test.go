@@ -1,4 +1,6 @@
-package config_test
+// Package decoding_test keeps the minimum version of viper's decoder in go.mod. Nothing imports
+// this folder, so a user without viper does not download the decoder.
+package decoding_test
 
 import (
 	"errors"
@@ -11,7 +13,6 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// This import also keeps the minimum version of viper's decoder in go.mod.
 var _ mapstructure.Unmarshaler = new(lock.Fencing)
 
 func TestMapstructure_WithAndWithoutHook_SetsFencing(t *testing.T) {
