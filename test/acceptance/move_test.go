@@ -71,20 +71,19 @@ func (r *rollout) restart(host int, c hostConfig) {
 	r.configs[host], r.servers[host] = c, r.serve(c.locksFile())
 }
 
-// deploy restarts one host after the other.
+// deploy restarts one host after the other. It waits for no semaphore, because the orders would
+// use a processor meanwhile.
 func (r *rollout) deploy(c hostConfig) {
 	for host := range r.servers {
-		bursts.do(func() {
-			r.restart(host, c)
-			succeed([]*process{r.hourlyJob(host), r.yearlyJob(host)}) // late, for periods that are done
-			r.hours++
-			for _, p := range []*process{r.hourlyJob(0), r.hourlyJob(1), r.hourlyJob(2)} {
-				p.exits(0, exitHeld)
-			}
-			for _, s := range r.servers {
-				s.awaitOrders()
-			}
-		})
+		r.restart(host, c)
+		succeed([]*process{r.hourlyJob(host), r.yearlyJob(host)}) // late, for periods that are done
+		r.hours++
+		for _, p := range []*process{r.hourlyJob(0), r.hourlyJob(1), r.hourlyJob(2)} {
+			p.exits(0, exitHeld)
+		}
+		for _, s := range r.servers {
+			s.awaitOrders()
+		}
 	}
 }
 
@@ -138,11 +137,12 @@ func TestMove_RollingConfigEdits_NothingLostOrRepeated(t *testing.T) {
 			t.Parallel()
 			var all []*deployment
 			for store := range strings.FieldsSeq(route) {
-				all = append(all, deploy(t, stores[store], catalog.Options{}))
+				d := deploy(t, stores[store], catalog.Options{})
+				d.AwaitQuarantine(t)
+				all = append(all, d)
 			}
 			r := newRollout(t, all[0].FencedURL)
 			for _, d := range all[1:] {
-				d.AwaitQuarantine(t)
 				r.move(d.FencedURL, d.Name != "postgres") // which keeps no records
 				must(t, r.jobsRanOnce())
 				t.Logf("on %s after %d orders and %d periods", d.Name, r.accepted.Load(), r.hours+1)
