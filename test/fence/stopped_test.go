@@ -87,8 +87,8 @@ func TestRaise_PostgresWriterStoppedInAStatement(t *testing.T) {
 		}
 		var locks int
 		must(t, tx.QueryRow(ctx, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").Scan(&locks))
-		if locks != 48 {
-			t.Errorf("40 resources take %d advisory locks, want 48", locks)
+		if locks != 32 {
+			t.Errorf("40 resources take %d advisory locks, want 32", locks)
 		}
 		return nil
 	}))
