@@ -32,7 +32,7 @@ func (h *hedging) delay() time.Duration {
 }
 
 // putHedged sends copies of a write that takes much longer than usual, as Amazon advises.
-// SeaweedFS needs that: it lets a write sleep for a second if it overlaps another to the same object.
+// SeaweedFS needs that: it lets a write sleep for two seconds if it overlaps another to the same object.
 //
 // A failure counts only once no request is pending, or another write has won: a copy conflicts
 // with its own original if that was applied but is not confirmed yet.
@@ -94,7 +94,7 @@ func (b *bucket) putHedged(ctx context.Context, c *lease.Change) (lease.Receipt,
 }
 
 // hasLost reports whether the object is now another writer's. That one may have built on c. A
-// renewal has no time to start over, so it has lost only if the object lacks its effect.
+// renewal has no time to start over, so it has lost only if the object proves that c was not applied.
 func (b *bucket) hasLost(ctx context.Context, c *lease.Change) bool {
 	o, err := httpconn.Do(ctx, b.monitor, func(ctx context.Context) (object, error) { return b.getOnce(ctx, c.Key) })
 	if err != nil || o.Version == c.Version || o.Data == c.Data {
@@ -104,7 +104,13 @@ func (b *bucket) hasLost(ctx context.Context, c *lease.Change) bool {
 		return true
 	}
 	record, err := lease.Decode(o.Data)
-	return err == nil && slices.ContainsFunc(record.Holders, func(stored lease.Entry) bool {
+	if err != nil {
+		return false
+	}
+	if own, err := lease.Decode(c.Data); err == nil && record.Seq == own.Seq {
+		return true // another write has replaced the same version, such as a second renewal of the lock
+	}
+	return slices.ContainsFunc(record.Holders, func(stored lease.Entry) bool {
 		return slices.ContainsFunc(c.Holders, func(e lease.Entry) bool { return e.ID == stored.ID && e.Until > stored.Until })
 	})
 }

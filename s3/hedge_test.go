@@ -130,3 +130,25 @@ func TestRenew_AfterOneSlowWrite_IsStillHedged(t *testing.T) {
 		}
 	})
 }
+
+func TestRenew_DelayedAndOvertakenByOwnRenewal_StartsOverAtOnce(t *testing.T) {
+	inMemory(t, func(t *testing.T, m *memoryMock) {
+		h, err := m.mustOpen(t).Acquire(expect.Context(t), "name")
+		expect.OK(t, err)
+		time.Sleep(2 * time.Second)
+		var delayed atomic.Bool
+		m.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+			if r.Method == http.MethodPut && !delayed.Swap(true) {
+				time.Sleep(2 * time.Second)
+			}
+			return false
+		})
+		second := make(chan error, 1)
+		time.AfterFunc(10*time.Millisecond, func() { second <- h.Confirm(expect.Context(t)) })
+		began := time.Now()
+		if err := h.Confirm(expect.Context(t)); err != nil || time.Since(began) > 200*time.Millisecond {
+			t.Errorf("a renewal took %v: %v", time.Since(began), err)
+		}
+		expect.OK(t, <-second)
+	})
+}
