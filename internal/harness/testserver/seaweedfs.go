@@ -73,6 +73,9 @@ func startSeaweedFS(ctx context.Context, program string) (_ *S3, err error) {
 	if err := w.Start(); err != nil {
 		return nil, err
 	}
+	// Before version 4.28, a gateway that loads its stored policies before it has set up its IAM
+	// API denies all their users until a policy changes. So restarts go without that API.
+	w.Args = append(w.Args, "-s3.iam=false")
 	if err := w.await(ctx, S3AdminKey, func(err error) bool { return err == nil }); err != nil {
 		return nil, err
 	}
