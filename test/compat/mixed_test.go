@@ -17,6 +17,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	sqlfence "github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/redisfence"
 	"github.com/interlock-go/lock/test/catalog"
 )
@@ -54,10 +55,10 @@ var rows = []row{
 	{"kubernetes", urlOf("kubernetes", ""), store(true, "shared", "slots")},
 	{"s3", urlOf("s3", ""), store(true, "shared", "slots")},
 	{"mongodb", urlOf("mongodb", ""), store(true, "shared", "slots")},
-	{"fence.Postgres", urlOf("postgres", ""), fence("pgx")},
-	{"fence.MySQL", mysqlDSN, fence("mysql")},
+	{"fence.Postgres", urlOf("postgres", ""), sharedFence("pgx", "pgx", sqlfence.Postgres)},
+	{"fence.MySQL", mysqlDSN, sharedFence("mysql", "mysql", sqlfence.MySQL)},
 	{"fence.SQLite", sqliteFile, fence("sqlite")},
-	{"pgxfence", urlOf("postgres", ""), fence("pgxfence")},
+	{"pgxfence", urlOf("postgres", ""), sharedFence("pgxfence", "pgx", sqlfence.Postgres)},
 	{"redisfence", addrsOf("redis"), redisFence},
 	{"redisfence-cluster", addrsOf("redis-cluster"), redisFence},
 	{"etcdfence", addrsOf("etcd"), fence("etcdfence")},
