@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"runtime"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/readpref"
 
 	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/base/fencewrite"
 )
 
@@ -23,6 +23,8 @@ const (
 	// retryTimeout outlasts a transaction that only the server can end, by default within 90 s.
 	retryTimeout   = 2 * time.Minute
 	cleanupTimeout = 5 * time.Second
+	minPause       = 4 * time.Millisecond
+	maxPause       = 256 * time.Millisecond
 	// maxAborts limits the calls of a function that hides the error which aborts its transaction.
 	maxAborts = 10
 
@@ -48,7 +50,8 @@ func (w *writer) run(ctx, lasting context.Context, body func(context.Context) er
 	retrying, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
 	aborts := 0
-	for try := 0; ; try++ {
+	pause := backoff.Exponential{Min: minPause, Max: maxPause}
+	for {
 		err := w.attempt(ctx, lasting, body)
 		w.committed = err == nil
 		if errors.Is(err, fence.ErrUnconfirmed) || !hasLabel(err, labelTransient) && !hasCode(err, codeInterrupted) {
@@ -60,7 +63,7 @@ func (w *writer) run(ctx, lasting context.Context, body func(context.Context) er
 		if aborts == maxAborts {
 			return fmt.Errorf("fence %q: the server aborted the transaction %d times; the function must return the error of every operation: %w", w.resource, aborts, err)
 		}
-		if !backOff(retrying, try) {
+		if !backoff.Sleep(retrying, backoff.Jitter(pause.NextLimit())) {
 			return fmt.Errorf("%w: %w", retrying.Err(), err)
 		}
 	}
@@ -99,7 +102,8 @@ func (w *writer) rollBack(ctx context.Context) {
 func (w *writer) commit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
-	for try := 0; ; try++ {
+	pause := backoff.Exponential{Min: minPause, Max: maxPause}
+	for {
 		err := w.session.CommitTransaction(ctx)
 		unknown := hasLabel(err, labelUnknownCommit) || hasCode(err, codeInterrupted) || mongo.IsNetworkError(err) || mongo.IsTimeout(err)
 		if err == nil || !unknown && hasLabel(err, labelTransient) {
@@ -107,20 +111,11 @@ func (w *writer) commit(ctx context.Context) error {
 		}
 		// Without the label, no majority has confirmed the abort: a kill can interrupt that wait too.
 		unknown = unknown || hasCode(err, codeNoSuchTransaction)
-		if !unknown || !backOff(ctx, try) {
+		if !unknown || !backoff.Sleep(ctx, pause.Next()) {
 			w.mayBeOpen = true
 			return fencewrite.Unconfirmed(w.resource, err)
 		}
 	}
-}
-
-// backOff waits before a retry, and reports whether ctx allows one.
-func backOff(ctx context.Context, try int) bool {
-	select {
-	case <-time.After(rand.N(4 * time.Millisecond << min(try, 6))):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // calledFromWrite reports whether this goroutine is in the function of a Write. That finds a
