@@ -212,8 +212,8 @@ func (b *both) named(i int, err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		err = inner
 	}
-	if inner := errors.Unwrap(err); inner != nil && strings.HasSuffix(err.Error(), ": retrying in the background") {
-		err = inner // the outer Locker says that too
+	if retrying, ok := errors.AsType[retryingError](err); ok {
+		err = retrying.cause // the outer Locker says that too
 	}
 	return fmt.Errorf("%s: %w", b.sideName(i), err)
 }

@@ -94,7 +94,7 @@ func (a *attempt) wait(ctx, life context.Context) error {
 	case <-ended:
 	case <-timer.C:
 		if ctx.Err() == nil {
-			return fmt.Errorf("%w: retrying in the background", errNoAnswer)
+			return retryingError{errNoAnswer}
 		}
 	}
 	return unconfirmed(ctx)
@@ -107,7 +107,7 @@ func (a *attempt) outcome(ctx context.Context) error {
 	case ctx.Err() != nil && errors.Is(a.err, errNoAnswer):
 		return unconfirmed(ctx)
 	}
-	return fmt.Errorf("%w: retrying in the background", a.err)
+	return retryingError{a.err}
 }
 
 // errReleaseAborted is for a release that Close has ended.
@@ -116,3 +116,10 @@ var errReleaseAborted = fmt.Errorf("%w: %w: release not confirmed; the lock will
 func unconfirmed(ctx context.Context) error {
 	return fmt.Errorf("%w: %w: not confirmed yet, retrying in the background", ended(ctx), ErrUnavailable)
 }
+
+// retryingError is the failure of a release that the Locker will repeat.
+type retryingError struct{ cause error }
+
+func (e retryingError) Error() string { return fmt.Sprintf("%v: retrying in the background", e.cause) }
+
+func (e retryingError) Unwrap() error { return e.cause }
