@@ -32,6 +32,7 @@ const (
 	exitOS            = 71  // EX_OSERR: COMMAND could not be supervised
 	exitHeld          = 75  // EX_TEMPFAIL: another has the lock
 	exitLost          = 79  // the lock was lost; if COMMAND still ran, it was ended
+	exitMissed        = 80  // the period has not succeeded, and --start-within has passed
 	exitNotExecutable = 126 // as in a shell
 	exitNotFound      = 127
 	exitSignal        = 128 // + the signal's number

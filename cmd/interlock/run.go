@@ -56,10 +56,12 @@ type runOptions struct {
 	skipIfDone time.Duration
 	exportURL  bool
 
-	period    period
-	scheduled timeFlag
-	rerun     bool
-	ticket    string
+	period      period
+	scheduled   timeFlag
+	rerun       bool
+	locks       []string
+	startWithin time.Duration
+	ticket      string
 }
 
 func newRun(code *int) *cobra.Command {
@@ -100,6 +102,8 @@ func newRun(code *int) *cobra.Command {
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
 	f.Var(&o.scheduled, "scheduled", "with --once-per: run the period that contains this time (default now)")
 	f.BoolVar(&o.rerun, "rerun", false, "with --once-per: run even if the period has succeeded")
+	f.StringArrayVar(&o.locks, "lock", nil, "with --once-per: also hold the lock of this `name`; may be repeated")
+	f.DurationVar(&o.startWithin, "start-within", 0, "with --once-per: do not start later than this after the period began")
 	f.StringVar(&o.ticket, "ticket", "", "run under the lock of this ticket, and omit NAME")
 	f.DurationVar(&o.ttl, "ttl", 0, "time to live: how long a dead holder blocks others (default 30s, or the URL's)")
 	f.DurationVar(&o.minHold, "min-hold", 0, "keep the lock at least this long, even if COMMAND exits")

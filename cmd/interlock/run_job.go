@@ -19,10 +19,17 @@ import (
 
 // lockSource is one of the ways in which run gets its lock: by name, for a period or by ticket.
 type lockSource interface {
-	// take returns the lock and further variables for COMMAND, or errSkipped.
-	take(ctx context.Context, r *reporter, l lock.Locker) (h *lock.Handle, env []string, err error)
+	// take returns the lock, or errSkipped.
+	take(ctx context.Context, r *reporter, l lock.Locker) (grant, error)
 	// giveBack records a success if there is a place for it, and ends the Handle.
 	giveBack(r *reporter, h *lock.Handle, succeeded bool) (keptLock, error)
+}
+
+// grant is what COMMAND runs under.
+type grant struct {
+	handle *lock.Handle // the lock that COMMAND is told of
+	others lock.Handles // those of --lock
+	env    []string     // further variables for COMMAND
 }
 
 // errSkipped says that the job is done, and that this has been reported.
@@ -46,12 +53,12 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 		r.note("waiting", "name", o.name, "for", o.wait.String())
 	}
 	renewed := make(chan struct{}, 1)
-	var h *lock.Handle
-	var extra []string
+	var g grant
 	locker, err := o.open(ctx, r, o.options(renewed)...)
 	if err == nil {
-		h, extra, err = s.take(ctx, r, locker)
+		g, err = s.take(ctx, r, locker)
 	}
+	h := g.handle
 	passOn := notifyPassedOn()
 	if sig := interrupted(); sig != nil {
 		if h != nil {
@@ -76,7 +83,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 	r.note("acquired", "name", h.Name(), "token", int64(token), "ttl", h.TTL().String())
 	env, cleanup := o.environment(h)
 	j := job{
-		handle: h, argv: argv, env: append(env, extra...), grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
+		handle: h, argv: argv, env: append(env, g.env...), grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
 		renewed: renewed, signals: passOn, report: r,
 	}
 	end := j.run()

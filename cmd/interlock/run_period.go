@@ -35,7 +35,7 @@ func newPeriodSource(o *runOptions) (lockSource, error) {
 	return s, nil
 }
 
-func (s *periodSource) take(ctx context.Context, r *reporter, l lock.Locker) (*lock.Handle, []string, error) {
+func (s *periodSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
 	h, err := s.acquire(ctx, r, l, s.name, func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error) {
 		return s.start(ctx, l, wait, opts)
 	})
@@ -44,10 +44,10 @@ func (s *periodSource) take(ctx context.Context, r *reporter, l lock.Locker) (*l
 		s.reportSkip(r, last)
 	}
 	if err != nil {
-		return nil, nil, err
+		return grant{}, err
 	}
 	s.warnOfFuture(r, s.run.Previous)
-	return h, []string{"LOCK_PERIOD=" + periodText(s.run.Scheduled), "LOCK_PREVIOUS=" + periodText(s.run.Previous)}, nil
+	return grant{handle: h, env: []string{"LOCK_PERIOD=" + periodText(s.run.Scheduled), "LOCK_PREVIOUS=" + periodText(s.run.Previous)}}, nil
 }
 
 // start calls package once, and returns when that has called its function, or has returned.

@@ -16,23 +16,23 @@ type plainSource struct {
 	kept keptLock
 }
 
-func (s *plainSource) take(ctx context.Context, r *reporter, l lock.Locker) (*lock.Handle, []string, error) {
+func (s *plainSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
 	if s.done = s.marker(l); s.skipIfDone > 0 {
 		if err := s.done.validate(); err != nil {
-			return nil, nil, err
+			return grant{}, err
 		}
 	}
 	h, err := s.acquire(ctx, r, l, s.name, takeNamed(l, s.name, s.slots))
 	s.kept = keptLock{"--min-hold", time.Now().Add(s.minHold)}
 	if err != nil || s.skipIfDone == 0 {
-		return h, nil, err
+		return grant{handle: h}, err
 	}
 	done, err := s.done.isSet(ctx)
 	if err == nil && done {
 		r.skipped("done", fmt.Sprintf("skipped: another run of %q has succeeded", s.name))
 		err = errSkipped
 	}
-	return h, nil, err
+	return grant{handle: h}, err
 }
 
 func (s *plainSource) giveBack(r *reporter, h *lock.Handle, succeeded bool) (keptLock, error) {

@@ -43,10 +43,10 @@ type ticketSource struct {
 	minTTL time.Duration
 }
 
-func (s *ticketSource) take(ctx context.Context, r *reporter, l lock.Locker) (*lock.Handle, []string, error) {
+func (s *ticketSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
 	s.minTTL = l.Guarantees().MinTTL
 	h, err := s.resume(ctx, r, l, s.ticket)
-	return h, nil, err
+	return grant{handle: h}, err
 }
 
 func (s *ticketSource) giveBack(_ *reporter, h *lock.Handle, _ bool) (keptLock, error) {
