@@ -81,6 +81,12 @@ func parseTicket(text string) (*ticket, error) {
 	return t, nil
 }
 
+// IsTicket reports whether Resume can read text. The command reaches it through internal/engine/optional.
+func (option) IsTicket(text string) bool {
+	_, err := parseTicket(trimTicket(text))
+	return err == nil
+}
+
 // checkStore refuses a ticket that another kind of store made, or one with other settings.
 func (t *ticket) checkStore(g Guarantees, d driver.Detacher) error {
 	switch {
