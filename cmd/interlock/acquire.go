@@ -212,34 +212,3 @@ func notAcquired(r *reporter, cmd *cobra.Command, err error) int {
 func isMisuse(err error) bool {
 	return errors.Is(err, lock.ErrInvalid) || errors.Is(err, lock.ErrUnsupported) || errors.Is(err, lock.ErrNoToken)
 }
-
-// waitFlag is a duration or "forever".
-type waitFlag struct {
-	set, forever bool
-	d            time.Duration
-}
-
-func (w *waitFlag) Set(s string) error {
-	*w = waitFlag{set: true, forever: s == "forever"}
-	if w.forever {
-		return nil
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return errors.New(`expected a duration such as 30s, or "forever"`)
-	}
-	w.d = d
-	return nil
-}
-
-func (w *waitFlag) String() string {
-	switch {
-	case w.forever:
-		return "forever"
-	case w.set:
-		return w.d.String()
-	}
-	return ""
-}
-
-func (w *waitFlag) Type() string { return "duration" }

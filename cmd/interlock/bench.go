@@ -77,9 +77,10 @@ func newBench(code *int) *cobra.Command {
 	f.SortFlags = false
 	f.StringArrayVar(&urls, "url", nil, "store URL, such as redis://host:6379; repeat for each store (default $LOCK_URL)")
 	f.IntVar(&w.Rounds, "rounds", 7, "number of rounds")
-	f.DurationVar(&w.For, "for", 60*time.Millisecond, "duration of each measurement in a round")
+	w.For = 60 * time.Millisecond
+	f.Var((*durationFlag)(&w.For), "for", "duration of each measurement in a round")
 	f.IntVar(&w.Callers, "callers", 16, "goroutines in the concurrent measurements")
-	f.DurationVar(&w.TTL, "ttl", 0, "time to live (default 2s, or the store's minimum)")
+	f.Var((*durationFlag)(&w.TTL), "ttl", "time to live (default 2s, or the store's minimum)")
 	f.StringVar(&page, "html", "", "write an HTML report to this file")
 	f.BoolVar(&asJSON, "json", false, "print JSON instead of tables, with times in seconds")
 	return cmd

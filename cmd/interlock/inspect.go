@@ -4,8 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
 	"os"
 	"time"
@@ -140,15 +138,4 @@ func (o *inspectFlags) show(w io.Writer, all []lock.Entry) error {
 	}
 	_, err := io.WriteString(w, table(rows, width, 0, 2))
 	return err
-}
-
-// oneName checks that the lock's NAME is the only argument.
-func oneName(cmd *cobra.Command, args []string) error {
-	switch len(args) {
-	case 0:
-		return misuse{cmd, errors.New("missing lock name")}
-	case 1:
-		return notURL(cmd, args)
-	}
-	return misuse{cmd, fmt.Errorf("expected one lock name, got %d arguments", len(args))}
 }

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -101,23 +98,6 @@ func matchLen(text, secret string) int {
 
 // withoutPassword hides the password of a name or label that is a URL.
 func withoutPassword(s string) string { return passwordsIn(s).redact(s) }
-
-// notURL refuses a store's URL in place of a lock name or prefix. Beside --url it is taken
-// for a name, since a lock may be named after the database that it protects.
-func notURL(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 || cmd.Flags().Changed("url") {
-		return nil
-	}
-	scheme, _, found := strings.Cut(driver.TrimURL(args[0]), "://")
-	u, _, err := driver.Find(scheme + "://")
-	if !found || err != nil {
-		return nil //nolint:nilerr // no store has this scheme
-	}
-	if u.Scheme != strings.ToLower(scheme) && !strings.Contains(scheme, "+") {
-		return nil // another client's scheme, such as s3a, may begin the names of existing locks
-	}
-	return misuse{cmd, errors.New("the argument is a store's URL, not a lock name: pass the store in --url or LOCK_URL (beside --url, a name may be a URL)")}
-}
 
 // shownURL returns the URL of a store that has accepted it, without its secrets.
 func shownURL(url string) string {

@@ -76,12 +76,7 @@ func newStatus(code *int) *cobra.Command {
 	}
 	o.flags(cmd)
 	cmd.Flags().Var(&o.period, "once-per", "the job's period, as given to run")
-	cmd.Flags().Func("overdue", "exit with 2 if a period has not succeeded this `duration` after its start", func(s string) (err error) {
-		if o.overdue, err = parseDays(s); err != nil || o.overdue < 0 {
-			return errors.New("expected a duration such as 30m or 2d")
-		}
-		return nil
-	})
+	cmd.Flags().Var((*durationFlag)(&o.overdue), "overdue", "exit with 2 if a period has not succeeded this `duration` after its start")
 	return cmd
 }
 

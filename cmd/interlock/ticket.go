@@ -9,20 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/driver"
 )
 
 var errTicketInMove = errors.New(`tickets do not work during a move, and --second-url or LOCK_SECOND_URL is set: ` +
 	`put the steps under one "interlock run"; to finish a ticket from before the move, name only the store that issued it, ` +
 	`as in: LOCK_SECOND_URL= interlock release --url OLD_URL TICKET`)
-
-// checkTicket refuses an empty ticket before any connection. lock.Resume finds other mistakes.
-func checkTicket(cmd *cobra.Command, ticket string) error {
-	if driver.TrimURL(ticket) == "" {
-		return misuse{cmd, errors.New(`the ticket is empty: expected the output of "interlock acquire"`)}
-	}
-	return nil
-}
 
 // resume returns the ticket's lock. With --wait it waits while the ticket is in use.
 func (o *lockOptions) resume(ctx context.Context, r *reporter, l lock.Locker, ticket string, opts ...lock.Option) (h *lock.Handle, err error) {
@@ -60,7 +51,7 @@ func (s *ticketSource) giveBack(_ *reporter, h *lock.Handle, _ bool) (keptLock, 
 type ticketOptions struct {
 	lockOptions
 
-	lasts daysFlag // --for
+	lasts durationFlag // --for
 }
 
 // command completes cmd with what the three have in common. do gets the open store, and the
@@ -142,22 +133,4 @@ func (o *ticketOptions) lockFor(l lock.Locker) ([]lock.Option, error) {
 		return []lock.Option{lock.TTL(d)}, nil
 	}
 	return nil, nil
-}
-
-// daysFlag is a duration that may have days.
-type daysFlag time.Duration
-
-func (f *daysFlag) Type() string { return "duration" }
-
-func (f *daysFlag) String() string {
-	if *f == 0 {
-		return ""
-	}
-	return time.Duration(*f).String()
-}
-
-func (f *daysFlag) Set(s string) error {
-	d, err := parseDays(s)
-	*f = daysFlag(d)
-	return err
 }

@@ -37,7 +37,7 @@ func newAcquire(code *int) *cobra.Command {
 		Short:   "Take a lock that outlives this process, and print its ticket",
 		Long:    acquireLong,
 		Example: `  TICKET=$(interlock acquire --for 1h --wait 10m deploy)`,
-		Args:    cobra.MatchAll(oneName, notURL),
+		Args:    oneName,
 	}, code, o.acquireTicket)
 	f := cmd.Flags()
 	f.Var(&o.lasts, "for", "how long the lock lasts unless it is released, such as 1h (required)")

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -60,16 +58,6 @@ func newExtend(code *int) *cobra.Command {
 func (o *ticketOptions) resumeFlags(cmd *cobra.Command) {
 	cmd.Flags().Var(&o.wait, "wait", `how long to wait for the ticket and the store, or "forever" (default: the TTL plus 10s)`)
 	cmd.Flags().BoolVar(&o.json, "json", false, "log JSON to standard error")
-}
-
-func oneTicket(cmd *cobra.Command, args []string) error {
-	switch len(args) {
-	case 0:
-		return misuse{cmd, errors.New(`missing ticket: expected the output of "interlock acquire"`)}
-	case 1:
-		return checkTicket(cmd, args[0])
-	}
-	return misuse{cmd, fmt.Errorf("expected one ticket, got %d arguments", len(args))}
 }
 
 func (o *ticketOptions) releaseTicket(ctx context.Context, r *reporter, l lock.Locker, ticket string) error {

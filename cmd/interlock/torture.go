@@ -104,9 +104,10 @@ func newTorture(code *int) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringVar(&o.URL, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
-	f.DurationVar(&o.For, "for", time.Minute, "how long to run")
+	o.For = time.Minute
+	f.Var((*durationFlag)(&o.For), "for", "how long to run")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the fault schedule (default random)")
-	f.DurationVar(&o.TTL, "ttl", 0, "time to live (default 2s, or the store's minimum)")
+	f.Var((*durationFlag)(&o.TTL), "ttl", "time to live (default 2s, or the store's minimum)")
 	f.StringVar(&page, "html", "", "write an HTML timeline to this file")
 	f.BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
