@@ -35,6 +35,7 @@ type jobEnding struct {
 	fate     fate
 	code     int
 	flag     string
+	oncePer  bool
 	terminal bool   // it needs one
 	notice   string // that interlock may print even if nothing is left
 }
@@ -54,6 +55,7 @@ func toInterlock(s syscall.Signal) func(*endingRun) {
 var jobEndings = []jobEnding{
 	{name: "COMMAND exits with 0", end: exits(0), fate: goOn},
 	{name: "COMMAND exits with an error, such as 3", end: exits(3), fate: goOn, code: 3},
+	{name: "COMMAND exits with an error under `--once-per`", end: exits(3), fate: terminated, code: 3, oncePer: true},
 	{name: "COMMAND crashes with SIGSEGV", end: toCommand(syscall.SIGSEGV), fate: terminated, code: 139},
 	{name: "COMMAND gets SIGKILL, as from the OOM killer", end: toCommand(syscall.SIGKILL), fate: terminated, code: 137},
 	{name: "COMMAND is a script, and its last command gets SIGKILL", end: exits(137), fate: terminated, code: 137},
@@ -146,7 +148,11 @@ func TestRun_Endings(t *testing.T) {
 }
 
 func testEnding(t *testing.T, e jobEnding, left jobLeftover, setting string) {
-	r := startEnding(t, left, setting, cmp.Or(e.flag, "--ttl=8s"))
+	flags, how := []string{cmp.Or(e.flag, "--ttl=8s")}, "command died of SIG"
+	if e.oncePer {
+		flags, how = append(flags, "--once-per=1d", "-q"), "command failed with exit code 3"
+	}
+	r := startEnding(t, left, setting, flags...)
 	l := rival(t, "file://"+r.dir)
 	e.end(r)
 	named := fmt.Sprintf(" %d (", r.left.inner)
@@ -185,7 +191,7 @@ func testEnding(t *testing.T, e jobEnding, left jobLeftover, setting string) {
 	case waits:
 		r.says("last process has exited")
 	case e.fate == terminated && (left.stays || !strings.Contains(e.name, "SIGHUP")): // SIGHUP has ended the others
-		r.says("command died of SIG", named, "SIGKILL in 2s", "last process has exited")
+		r.says(how, named, "SIGKILL in 2s", "last process has exited")
 	case e.fate == goOn && setting == asPID1:
 		r.says(named, "killed with the container")
 	case e.fate == goOn:
@@ -292,7 +298,7 @@ func (p jobProcess) runs() bool {
 	return err == nil
 }
 
-func startEnding(t *testing.T, left jobLeftover, setting, flag string) *endingRun {
+func startEnding(t *testing.T, left jobLeftover, setting string, flags ...string) *endingRun {
 	t.Helper()
 	r := &endingRun{dir: t.TempDir(), setting: setting}
 	stderr, err := os.Create(filepath.Join(r.dir, "stderr"))
@@ -323,7 +329,7 @@ func startEnding(t *testing.T, left jobLeftover, setting, flag string) *endingRu
 			asProcess1(c)
 		}
 		c.SysProcAttr.Setsid = true
-	}, "file://"+r.dir, flag, "n", "--", "sh", "-c", "ulimit -c 0\n"+left.start+"\n"+`while read -r line || [ -e reloaded ]; do eval "$line"; done`, left.script)
+	}, "file://"+r.dir, append(flags, "n", "--", "sh", "-c", "ulimit -c 0\n"+left.start+"\n"+`while read -r line || [ -e reloaded ]; do eval "$line"; done`, left.script)...)
 	r.keyboard = cmp.Or(master, r.input)
 	r.typed(writeIDs + "command\n")
 	r.command = r.ids("command")

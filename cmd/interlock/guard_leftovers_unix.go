@@ -14,14 +14,11 @@ import (
 //   - It exited by itself. They are daemons, and go on without the lock.
 //   - The job was asked to end. They drain under the lock, for as long as they need.
 //   - It died of a signal that the others did not get. They get SIGTERM, and then SIGKILL.
+//   - It failed under --once-per. The same: they would overlap the next attempt.
 //
 // docs/endings.md has the table.
 
 const (
-	// settleTime is how long the guard waits after COMMAND's end before it acts unasked or
-	// reports anything. A filter such as tee ends a moment after COMMAND, and systemd's
-	// signal may reach COMMAND a moment before it comes through interlock.
-	settleTime = 250 * time.Millisecond
 	// slowExit is how long COMMAND may take to follow a request before that is reported.
 	slowExit = 5 * time.Second
 	// longStop is how long a stop must last to be reported: CPU limiters make short ones.
@@ -91,7 +88,7 @@ func (g *guard) drained(children bool) bool {
 	case g.wasAsked():
 		g.drain()
 	case time.Since(g.exitedAt) < settleTime:
-	case g.cause() != 0:
+	case g.cause() != 0, g.oncePer && g.exit.Code != 0:
 		g.terminate()
 	default:
 		g.exit.Left = g.leftovers()
@@ -103,9 +100,10 @@ func (g *guard) drained(children bool) bool {
 // drain has the request to end reach the processes that it has not reached yet.
 func (g *guard) drain() {
 	g.cleanup = waitDraining
-	if (g.stop == syscall.SIGINT || g.stop == syscall.SIGQUIT) && !slices.Contains(g.requests, syscall.SIGTERM) {
+	if !slices.Contains(g.requests, syscall.SIGTERM) {
+		hangup := g.stop == syscall.SIGHUP
 		for _, d := range descendants() {
-			if d.background {
+			if !hangup && d.background || hangup && d.nohup && g.oncePer {
 				_ = syscall.Kill(d.pid, syscall.SIGTERM) // it may have ended
 			}
 		}
@@ -156,7 +154,7 @@ func (g *guard) announce(w wait) {
 	}
 	n := guardEvent{Wait: w, Left: g.leftovers()}
 	if g.exit != nil {
-		n.Signal = int(g.cause())
+		n.Signal, n.Code = int(g.cause()), g.exit.Code
 	}
 	if n.Left != nil {
 		g.announced = w

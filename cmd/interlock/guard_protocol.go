@@ -34,7 +34,7 @@ type guardEvent struct {
 	Survivors  bool `json:"survivors,omitempty"`   // with Ended: processes outlived SIGKILL
 	GroupEnded bool `json:"group_ended,omitempty"` // COMMAND's process group is empty, and its ID may be reused
 
-	Wait wait       `json:"wait,omitempty"` // why the job keeps the lock; with Signal: the one that ended COMMAND
+	Wait wait       `json:"wait,omitempty"` // why the job keeps the lock; Signal or Code says how COMMAND ended
 	Left *leftovers `json:"left,omitempty"` // with Wait: what it waits for; with Ended: what goes on
 }
 
@@ -45,7 +45,7 @@ const (
 	waitStopped     wait = "stopped"     // COMMAND is stopped, and no shell knows
 	waitStopping    wait = "stopping"    // COMMAND was asked to end, and has not
 	waitDraining    wait = "draining"    // it has, but not all other processes have
-	waitTerminating wait = "terminating" // it has died, and the others have got SIGTERM
+	waitTerminating wait = "terminating" // it has died or failed, and the others have got SIGTERM
 	waitOver        wait = "over"        // it was stopped, and goes on
 )
 

@@ -34,6 +34,8 @@ type guard struct {
 	grace  time.Duration
 	limit  time.Duration // --max-hold
 
+	oncePer bool // see job
+
 	// Times on the clock of elapsed; 0 for none.
 	deadline time.Duration // the lock's
 	termAt   time.Duration // the end of limit
@@ -65,10 +67,8 @@ type descendant struct {
 	state      byte // as ps shows it
 	daemon     bool // it is in another session
 	background bool // it ignores SIGINT and SIGQUIT, as what a script starts with & does
+	nohup      bool // it ignores SIGHUP
 }
-
-// killTimeout is how long processes may take to exit after SIGKILL.
-const killTimeout = 5 * time.Second
 
 // addGuard adds the hidden command with which run starts the guard.
 func addGuard(root *cobra.Command, code *int) {
@@ -93,6 +93,7 @@ func addGuard(root *cobra.Command, code *int) {
 	cmd.Flags().IntVar(&status, "status", 0, "descriptor for events")
 	cmd.Flags().DurationVar(&g.grace, "grace", 0, "from SIGTERM to SIGKILL")
 	cmd.Flags().DurationVar(&g.limit, "limit", 0, "from the start to SIGTERM")
+	cmd.Flags().BoolVar(&g.oncePer, "once-per", false, "end what a failed COMMAND leaves")
 	root.AddCommand(cmd)
 }
 

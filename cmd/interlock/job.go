@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"slices"
 	"strings"
@@ -9,9 +10,10 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-// job is a command that runs under a lock.
+// job is a command that runs under one or more locks.
 type job struct {
-	handle  *lock.Handle
+	locks   lock.Handles // its own comes first
+	oncePer bool         // a failure is retried, so no process may outlast one
 	argv    []string
 	env     []string
 	grace   time.Duration   // from SIGTERM to SIGKILL
@@ -19,6 +21,32 @@ type job struct {
 	renewed <-chan struct{} // gets a value after each renewal
 	signals chan os.Signal  // to pass on to COMMAND
 	report  *reporter
+}
+
+// deadline returns when the job must be dead unless a renewal comes, and the lock that decides
+// this. The time is zero if no clock ends any of the locks.
+func (j *job) deadline() (at time.Time, earliest *lock.Handle) {
+	earliest = j.locks[0]
+	for _, h := range j.locks {
+		end := h.Deadline()
+		if end.IsZero() {
+			continue
+		}
+		end = end.Add(-killMargin(h.TTL()))
+		if at.IsZero() || end.Before(at) {
+			at, earliest = end, h
+		}
+	}
+	return at, earliest
+}
+
+// losses returns a channel that gets each of the locks when it ends.
+func (j *job) losses() <-chan *lock.Handle {
+	lost := make(chan *lock.Handle, len(j.locks))
+	for _, h := range j.locks {
+		context.AfterFunc(h.Context(), func() { lost <- h })
+	}
+	return lost
 }
 
 // ending is how a job ended.
@@ -32,6 +60,9 @@ type ending struct {
 	asked       bool  // interlock got SIGINT or SIGTERM
 	interrupted bool  // by Ctrl-C on a terminal that only COMMAND was reading
 	signaled    bool  // interlock got a signal that may be a request to end, also SIGHUP or SIGQUIT
+	left        bool  // some of its processes go on
+
+	lock *lock.Handle // with told: the one that was lost, or about to expire
 }
 
 // succeeded reports whether COMMAND ran to its end and succeeded. One that was asked to
@@ -40,7 +71,15 @@ func (e ending) succeeded() bool {
 	return e.code == 0 && e.err == nil && !e.told && !e.asked && !e.signaled
 }
 
-const maxKillGrace = 10 * time.Second
+const (
+	maxKillGrace = 10 * time.Second
+	// killTimeout is how long processes may take to exit after SIGKILL.
+	killTimeout = 5 * time.Second
+	// settleTime is how long the processes that COMMAND leaves are neither ended unasked nor
+	// reported. A filter such as tee ends a moment after COMMAND, and systemd's signal may
+	// reach COMMAND a moment before it comes through interlock.
+	settleTime = 250 * time.Millisecond
+)
 
 // killGrace returns the time from SIGTERM to SIGKILL, for a TTL or for --max-hold.
 func killGrace(d time.Duration) time.Duration { return min(d/4, maxKillGrace) }

@@ -39,7 +39,7 @@ func (m *notices) waiting(n guardEvent) {
 	if m.wait == "" {
 		m.since = time.Now()
 	}
-	keeping := fmt.Sprintf("keeping lock %q for %s", m.job.handle.Name(), n.Left.names())
+	keeping := fmt.Sprintf("keeping %s for %s", m.lockNames(), n.Left.names())
 	advice := "; to end the job now: " + n.Left.kill("KILL")
 	if n.Wait == waitStopped {
 		advice = "; to continue: " + n.Left.kill("CONT") + advice
@@ -55,8 +55,11 @@ func (m *notices) waiting(n guardEvent) {
 	case waitDraining:
 		text = "command has ended; " + text
 	case waitTerminating:
-		text = fmt.Sprintf("command died of %s; %s; sending SIGTERM, and SIGKILL in %s",
-			signalName(syscall.Signal(n.Signal)), keeping, short(m.job.grace))
+		how := fmt.Sprint("failed with exit code ", n.Code)
+		if n.Signal != 0 {
+			how = "died of " + signalName(syscall.Signal(n.Signal))
+		}
+		text = fmt.Sprintf("command %s; %s; sending SIGTERM, and SIGKILL in %s", how, keeping, short(m.job.grace))
 	}
 	m.wait, m.remind = n.Wait, time.After(pause)
 	m.say(string(n.Wait), text, n.Left)
@@ -71,14 +74,23 @@ func (m *notices) ended(n guardEvent) {
 		}
 	case n.Survivors:
 		m.say("left", fmt.Sprintf("still running after SIGKILL: %s; try as root: %s", n.Left.names(), n.Left.kill("KILL")), n.Left)
-	case n.Left.Daemons && m.job.report.quiet && m.job.report.log == nil:
+	case n.Left.Daemons && !m.job.oncePer && m.job.report.quiet && m.job.report.log == nil:
 	case os.Getpid() == 1:
 		m.say("left", fmt.Sprintf(`warning: command has exited and left %s, which will be killed with the container; end a script with "wait" to let them finish`,
 			n.Left.names()), n.Left)
 	default:
-		m.say("left", fmt.Sprintf(`warning: command has exited and left %s running without lock %q; end a script with "wait" to keep the lock; to end them: %s`,
-			n.Left.names(), m.job.handle.Name(), n.Left.kill("KILL")), n.Left)
+		m.say("left", fmt.Sprintf(`warning: command has exited and left %s running without %s; end a script with "wait" to keep the lock; to end them: %s`,
+			n.Left.names(), m.lockNames(), n.Left.kill("KILL")), n.Left)
 	}
+}
+
+// lockNames returns a text such as: lock "backup" and lock "db".
+func (m *notices) lockNames() string {
+	var names []string
+	for _, h := range m.job.locks {
+		names = append(names, "lock "+strconv.Quote(h.Name()))
+	}
+	return strings.Join(names, " and ")
 }
 
 // say never waits for the reader of standard error: the supervisor must go on sending deadlines.

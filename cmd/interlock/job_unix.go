@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,11 +29,13 @@ type supervisor struct {
 	events      chan guardEvent // closed when the guard has ended
 	group       int             // COMMAND's process group; 0 before it was started
 	terminal    terminal
-	sent        time.Time // the last deadline that was sent to the guard
-	lost        bool      // the lock was lost before COMMAND's end was known
-	asked       bool      // somebody wants interlock to end
-	signaled    bool      // or may want that
-	hadTerminal bool      // COMMAND's group was in the foreground when it ended
+	sent        time.Duration // the last deadline that was sent to the guard
+	expiring    *lock.Handle  // the lock that it came from
+	late        *lock.Handle  // the first whose renewal came too late to prevent SIGTERM
+	lost        *lock.Handle  // the first that was lost before COMMAND's end was known
+	asked       bool          // somebody wants interlock to end
+	signaled    bool          // or may want that
+	hadTerminal bool          // COMMAND's group was in the foreground when it ended
 	notices     notices
 
 	inherited []descendant // started by the program that exec'ed interlock: no part of the job
@@ -49,7 +52,7 @@ func (j *job) run() ending {
 		return ending{code: exitOS, err: fmt.Errorf("start guard process: %w", err)}
 	}
 	defer w.terminal.takeBack()
-	lost := j.handle.Context().Done()
+	lost := j.losses()
 	var tooLate <-chan time.Time // fires when the guard should have killed the group
 	for {
 		select {
@@ -74,9 +77,8 @@ func (j *job) run() ending {
 			w.tell(guardCommand{Remind: true})
 		case <-j.renewed:
 			w.sendDeadline()
-		case <-lost:
-			lost = nil
-			tooLate = time.After(w.tellLost())
+		case h := <-lost:
+			tooLate = time.After(w.tellLost(h))
 		case <-tooLate:
 			w.killGroup()
 		case s := <-j.signals:
@@ -111,7 +113,7 @@ func reapExited() {
 	}
 }
 
-// start starts the guard, with the pipes and, on the file backend, the lock's
+// start starts the guard, with the pipes and, on the file backend, the locks'
 // descriptors. These get high numbers, so that descriptors from interlock's caller, which
 // COMMAND inherits, keep theirs.
 func (w *supervisor) start() error {
@@ -135,7 +137,11 @@ func (w *supervisor) start() error {
 			_ = unix.Close(fd)
 		}
 	}()
-	for _, f := range append([]*os.File{controlRead, statusWrite}, file.Descriptors(w.handle.Name())...) {
+	files := []*os.File{controlRead, statusWrite}
+	for _, h := range w.locks {
+		files = append(files, file.Descriptors(h.Name())...)
+	}
+	for _, f := range files {
 		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD, 200)
 		if errors.Is(err, unix.EINVAL) { // the limit of open files is lower
 			fd, err = unix.FcntlInt(f.Fd(), unix.F_DUPFD, 20)
@@ -147,7 +153,7 @@ func (w *supervisor) start() error {
 	}
 	w.guard = exec.Command(self, append([]string{
 		"guard", "--control=" + strconv.Itoa(inherited[0]), "--status=" + strconv.Itoa(inherited[1]),
-		"--grace=" + w.grace.String(), "--limit=" + w.limit.String(), "--",
+		"--grace=" + w.grace.String(), "--limit=" + w.limit.String(), "--once-per=" + strconv.FormatBool(w.oncePer), "--",
 	}, w.argv...)...)
 	w.guard.Args[0] = os.Args[0]
 	w.guard.Env = w.env
@@ -182,23 +188,27 @@ func ownPath() (string, error) {
 	return os.Executable()
 }
 
-// sendDeadline tells the guard until when the lock can be trusted. After a loss, only
+// sendDeadline tells the guard until when all locks can be trusted. After a loss, only
 // tellLost does: the answer to an older renewal may come later.
 func (w *supervisor) sendDeadline() {
-	if w.lost {
+	if w.lost != nil {
 		return
 	}
 	// Read elapsed first: time between the readings, or a suspend, then makes the guard's
 	// deadline earlier, never later.
 	now, err := elapsed()
-	w.sent = w.handle.Deadline()
+	at, expiring := w.deadline()
+	if w.late == nil && w.sent != 0 && w.sent-now <= w.grace {
+		w.late = w.expiring
+	}
 	var o guardCommand
 	switch {
 	case err != nil:
 		o = guardCommand{Deadline: 1, End: true} // without a clock the guard cannot keep a deadline
-	case !w.sent.IsZero():
-		o.Deadline = max(1, now+time.Until(w.sent)-killMargin(w.handle.TTL()))
+	case !at.IsZero():
+		o.Deadline = max(1, now+time.Until(at))
 	}
+	w.sent, w.expiring = o.Deadline, expiring
 	w.tell(o)
 }
 
@@ -215,24 +225,26 @@ func (w *supervisor) tell(o guardCommand) {
 }
 
 // tellLost orders the guard to end the group, and returns after what time it must be dead.
-func (w *supervisor) tellLost() time.Duration {
-	w.lost = true
+// It never moves the deadline to a later time.
+func (w *supervisor) tellLost(h *lock.Handle) time.Duration {
+	w.lost = cmp.Or(w.lost, h)
 	var lostErr *lock.LostError
 	var left time.Duration
-	if errors.As(context.Cause(w.handle.Context()), &lostErr) && (lostErr.Cause == lock.CauseTaken || lostErr.Cause == lock.CauseSessionEnded) {
+	if errors.As(context.Cause(h.Context()), &lostErr) && (lostErr.Cause == lock.CauseTaken || lostErr.Cause == lock.CauseSessionEnded) {
 		left = takenGrace
 		if lostErr.Cause == lock.CauseSessionEnded {
 			left = sessionGrace
-		}
-		if !w.sent.IsZero() {
-			left = max(0, min(left, time.Until(w.sent)-killMargin(w.handle.TTL())))
 		}
 	}
 	now, err := elapsed()
 	if err != nil {
 		left = 0
 	}
-	w.tell(guardCommand{Deadline: max(1, now+left), End: true})
+	if w.sent != 0 {
+		left = min(left, w.sent-now)
+	}
+	w.sent = max(1, now+left)
+	w.tell(guardCommand{Deadline: w.sent, End: true})
 	return left
 }
 
@@ -315,7 +327,8 @@ func (w *supervisor) ended(n guardEvent) ending {
 	for len(w.signals) > 0 { // systemd signals COMMAND and interlock at the same time
 		w.asked = ends(<-w.signals) || w.asked
 	}
-	e := ending{code: n.Code, told: n.Told || w.lost, timedOut: n.TimedOut, survivors: n.Survivors, asked: w.asked, signaled: w.signaled}
+	e := ending{code: n.Code, told: n.Told || w.lost != nil, timedOut: n.TimedOut, survivors: n.Survivors, asked: w.asked, signaled: w.signaled}
+	e.lock = cmp.Or(w.lost, w.late, w.expiring)
 	if n.Err != "" {
 		e.err = errors.New(n.Err)
 	}
@@ -323,6 +336,12 @@ func (w *supervisor) ended(n guardEvent) ending {
 		e.code = exitSignal + n.Signal
 		e.interrupted = syscall.Signal(n.Signal) == syscall.SIGINT && (w.hadTerminal || w.terminal.given != 0)
 	}
+	if w.oncePer && n.Left != nil && !n.Survivors && !e.succeeded() { // the guard ended before it learned of a signal or a loss
+		w.notices.say(string(waitTerminating), "the job was stopped as its command exited; sending SIGKILL to "+n.Left.names(), n.Left)
+		e.survivors = !w.killAll()
+		return e
+	}
+	e.left = n.Left != nil
 	w.notices.ended(n)
 	return e
 }
@@ -330,16 +349,19 @@ func (w *supervisor) ended(n guardEvent) ending {
 // guardDied kills the job's processes after the guard has died, and waits for their end.
 func (w *supervisor) guardDied() ending {
 	err := w.guard.Wait()
-	e := ending{code: exitOS, err: fmt.Errorf("guard process died (%v); command killed", err)}
+	return ending{code: exitOS, err: fmt.Errorf("guard process died (%v); command killed", err), survivors: !w.killAll()}
+}
+
+// killAll kills the processes that the guard has left, and reports whether they have ended.
+func (w *supervisor) killAll() bool {
 	w.killGroup()
 	for deadline := time.Now().Add(killTimeout); ; {
 		reapExited()
 		if !killDescendants(w.inherited...) && isEmpty(w.group) {
-			return e
+			return true
 		}
 		if time.Now().After(deadline) {
-			e.survivors = true
-			return e
+			return false
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

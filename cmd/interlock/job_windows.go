@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
+	"slices"
 	"time"
 	"unsafe"
 
@@ -22,7 +25,8 @@ func addGuard(*cobra.Command, *int) {}
 func interruptGroup() {}
 
 func (j *job) run() ending {
-	if err := joinJobObject(); err != nil {
+	object, err := joinJobObject()
+	if err != nil {
 		return ending{code: exitOS, err: fmt.Errorf("create job object: %w", err)}
 	}
 	cmd := exec.Command(j.argv[0], j.argv[1:]...)
@@ -35,7 +39,7 @@ func (j *job) run() ending {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	e := ending{}
-	lost := j.handle.Context().Done()
+	lost := j.losses()
 	late := time.NewTimer(j.left())
 	defer late.Stop()
 	var limit <-chan time.Time
@@ -52,22 +56,26 @@ func (j *job) run() ending {
 			case err != nil:
 				e.code, e.err = exitOS, err
 			}
+			e.asked = e.asked || len(j.signals) > 0
+			if j.oncePer {
+				return j.endLeftovers(object, e)
+			}
 			e.atOnce = e.told
 			return e
 		case <-j.renewed:
 			late.Reset(j.left())
-		case <-lost:
-			lost = nil
-			e.told = true
+		case h := <-lost:
+			e.told, e.lock = true, cmp.Or(e.lock, h)
 			_ = cmd.Process.Kill()
 		case <-limit:
 			e.timedOut, e.told = !e.told, true
 			_ = cmd.Process.Kill()
 		case <-late.C:
-			if j.handle.Deadline().IsZero() {
+			at, h := j.deadline()
+			if at.IsZero() {
 				break
 			}
-			e.told = true
+			e.told, e.lock = true, cmp.Or(e.lock, h)
 			_ = cmd.Process.Kill()
 		case <-j.signals: // COMMAND got it too
 			e.asked = true
@@ -77,19 +85,73 @@ func (j *job) run() ending {
 
 // left returns the time until COMMAND must be ended.
 func (j *job) left() time.Duration {
-	deadline := j.handle.Deadline()
+	deadline, _ := j.deadline()
 	if deadline.IsZero() {
 		return time.Hour
 	}
-	return time.Until(deadline) - killMargin(j.handle.TTL())
+	return time.Until(deadline)
+}
+
+// endLeftovers kills the processes that COMMAND has left. The system would do that only when
+// interlock exits, after the release.
+func (j *job) endLeftovers(object windows.Handle, e ending) ending {
+	pids, err := otherProcesses(object)
+	if len(pids) > 0 && !e.told {
+		time.Sleep(min(settleTime, j.left()))
+		pids, err = otherProcesses(object)
+	}
+	if len(pids) > 0 { // afterwards: the reader of standard error may be stuck
+		defer j.report.warn("terminating", fmt.Sprintf("warning: command has exited; killing the processes that it left: %v", pids))
+	}
+	for deadline := time.Now().Add(killTimeout); len(pids) > 0 && time.Now().Before(deadline); {
+		for _, pid := range pids {
+			killMember(object, pid)
+		}
+		time.Sleep(5 * time.Millisecond)
+		pids, err = otherProcesses(object)
+	}
+	e.survivors = err != nil || len(pids) > 0
+	return e
+}
+
+// killMember kills a process if it is in the job object.
+func killMember(object windows.Handle, pid uintptr) {
+	process, err := windows.OpenProcess(windows.PROCESS_TERMINATE, false, uint32(pid))
+	if err != nil {
+		return // it may have ended
+	}
+	if pids, _ := otherProcesses(object); slices.Contains(pids, pid) { // the ID cannot be reused while it is open
+		_ = windows.TerminateProcess(process, 1)
+	}
+	_ = windows.CloseHandle(process)
+}
+
+// processList is JOBOBJECT_BASIC_PROCESS_ID_LIST.
+type processList struct {
+	_, count uint32
+	pids     [1024]uintptr
+}
+
+// otherProcesses lists the job object's processes except this one, or some if they are many.
+func otherProcesses(object windows.Handle) ([]uintptr, error) {
+	list := new(processList)
+	var pinner runtime.Pinner // the call takes the address as a number
+	pinner.Pin(list)
+	defer pinner.Unpin()
+	err := windows.QueryInformationJobObject(object, windows.JobObjectBasicProcessIdList,
+		uintptr(unsafe.Pointer(list)), uint32(unsafe.Sizeof(*list)), nil) //nolint:gosec // it is pinned
+	if err != nil && (!errors.Is(err, windows.ERROR_MORE_DATA) || list.count == 0) {
+		return nil, err
+	}
+	return slices.DeleteFunc(list.pids[:list.count], func(pid uintptr) bool { return pid == uintptr(os.Getpid()) }), nil
 }
 
 // joinJobObject puts this process, and so every process that it starts, into a job
 // object. The system ends them when the last handle to it is closed.
-func joinJobObject() error {
+func joinJobObject() (windows.Handle, error) {
 	object, err := windows.CreateJobObject(nil, nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	info := windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION{
 		BasicLimitInformation: windows.JOBOBJECT_BASIC_LIMIT_INFORMATION{
@@ -98,7 +160,7 @@ func joinJobObject() error {
 	}
 	if _, err := windows.SetInformationJobObject(object, windows.JobObjectExtendedLimitInformation,
 		uintptr(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info))); err != nil { //nolint:gosec // the call takes the struct's address
-		return err
+		return 0, err
 	}
-	return windows.AssignProcessToJobObject(object, windows.CurrentProcess())
+	return object, windows.AssignProcessToJobObject(object, windows.CurrentProcess())
 }

@@ -44,6 +44,7 @@ func descendants(skip ...descendant) []descendant {
 		d := descendant{
 			pid: p.pid, group: p.group, child: p.parent == self.pid, name: p.name, state: p.state,
 			daemon: p.session != self.session, background: p.ignored&keyboardSignals == keyboardSignals,
+			nohup: p.ignored&(1<<(unix.SIGHUP-1)) != 0,
 		}
 		if level > 0 || self.pid != os.Getpid() { // /proc has the numbers of an outer PID namespace
 			pids, groups := namespaceIDs(p.pid, "NSpid"), namespaceIDs(p.pid, "NSpgid")

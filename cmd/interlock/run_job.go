@@ -41,6 +41,9 @@ type keptLock struct {
 	until time.Time
 }
 
+// runJob is a variable for tests in virtual time, which cannot wait for a process.
+var runJob = (*job).run
+
 // run takes the lock, runs the command under it, and returns the exit code.
 func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 	r, endLog := o.begin()
@@ -83,10 +86,11 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 	r.note("acquired", "name", h.Name(), "token", int64(token), "ttl", h.TTL().String())
 	env, cleanup := o.environment(h)
 	j := job{
-		handle: h, argv: argv, env: append(env, g.env...), grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
+		locks: append(lock.Handles{h}, g.others...), oncePer: o.period.isSet(),
+		argv: argv, env: append(env, g.env...), grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
 		renewed: renewed, signals: passOn, report: r,
 	}
-	end := j.run()
+	end := runJob(&j)
 	cleanup()
 	if end.survivors {
 		// Processes may still run under the lock, so leave it to expire.
@@ -97,7 +101,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 		return exitOS
 	}
 	if end.atOnce { // do not wait for a store that may be away
-		r.fail("lost", r.withLastError(o.lossText(h.Name(), h.Err(), end)))
+		r.fail("lost", r.withLastError(o.lossText(h.Name(), j.locks.Err(), end)))
 		return exitLost
 	}
 	code := o.finish(r, s, locker, h, end, passOn)
@@ -125,12 +129,23 @@ func (o *runOptions) options(renewed chan<- struct{}) []lock.SetupOption {
 		opts = append(opts, lock.MinHold(o.minHold))
 	}
 	if o.maxHold > 0 {
-		// The job enforces the limit, and needs the lock while COMMAND shuts down. The
-		// Locker's limit matters only for a COMMAND that cannot be killed.
-		const shutdown = 2 * maxKillGrace
-		opts = append(opts, lock.MaxHold(min(o.maxHold, math.MaxInt64-shutdown)+shutdown))
+		opts = append(opts, lock.MaxHold(o.lockerMaxHold()))
 	}
 	return opts
+}
+
+// lockerMaxHold returns the Locker's limit, which matters only for a COMMAND that cannot be
+// killed. The job enforces --max-hold, and needs its locks while COMMAND shuts down.
+func (o *runOptions) lockerMaxHold() time.Duration {
+	sum := func(a, b time.Duration) time.Duration { return min(a, math.MaxInt64-b) + b }
+	limit := sum(o.maxHold, 2*maxKillGrace)
+	switch {
+	case len(o.locks) == 0:
+		return limit
+	case o.wait.forever:
+		return math.MaxInt64
+	}
+	return sum(limit, sum(o.wait.d, attemptTimeout)) // one lock is held during the wait for the next
 }
 
 // finish gives the lock back and returns the exit code.
@@ -155,12 +170,17 @@ func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lo
 		err = closed
 	}
 	endWait()
+	r.flush(100 * time.Millisecond) // the reports of the job come first
 	code := end.code
 	switch {
 	case end.err != nil:
 		r.fail("os", end.err.Error())
 	case errors.Is(err, once.ErrNotRecorded):
-		r.fail("unavailable", err.Error())
+		text := err.Error()
+		if end.left {
+			text += "; end the processes that the command left, or the next attempt may overlap them"
+		}
+		r.fail("unavailable", text)
 		code = exitUnavailable
 	case lost, end.told:
 		r.fail("lost", r.withLastError(o.lossText(h.Name(), err, end)))
@@ -172,15 +192,20 @@ func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lo
 		code = exitLost
 	case end.err != nil && code == 0:
 		code = exitOS
+	case code == 0 && o.period.isSet() && !end.succeeded():
+		r.warn("not-recorded", fmt.Sprintf("warning: command exited with 0 after a signal, so this run of %q is not recorded as a success", h.Name()))
 	}
 	r.note("ended", "code", code, "lost", lost || end.told)
 	return code
 }
 
-// lossText returns why the lock was lost, and whether COMMAND was ended.
+// lossText returns which lock was lost and why, and whether COMMAND was ended.
 func (o *runOptions) lossText(name string, err error, end ending) string {
 	if end.timedOut {
 		return fmt.Sprintf("lock %q exceeded --max-hold %v; command terminated", name, o.maxHold)
+	}
+	if end.told && end.lock != nil { // others may have been lost since
+		name, err = end.lock.Name(), errors.Join(end.lock.Err(), err)
 	}
 	text := fmt.Sprintf("lock %q could not be renewed in time", name)
 	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
