@@ -25,14 +25,8 @@ func All(ctx context.Context, l Locker, names []string, opts ...Option) (Handles
 	if err != nil {
 		return nil, fmt.Errorf("acquire all of %d locks: %w", len(names), err)
 	}
-	var s settings
-	for _, o := range opts {
-		if !isNil(o) {
-			_ = o.apply(&s) // Acquire returns the error
-		}
-	}
-	if s.maxWait > 0 {
-		limited, cancel := limitWait(ctx, s.maxWait)
+	if limit := maxWaitOf(opts); limit > 0 {
+		limited, cancel := limitWait(ctx, limit)
 		defer cancel()
 		ctx = limited
 	}
@@ -47,6 +41,17 @@ func All(ctx context.Context, l Locker, names []string, opts ...Option) (Handles
 		}
 		return nil, err
 	}
+}
+
+// maxWaitOf returns the MaxWait in opts, or 0.
+func maxWaitOf(opts []Option) time.Duration {
+	var s settings
+	for _, o := range opts {
+		if !isNil(o) {
+			_ = o.apply(&s) // Acquire returns the error
+		}
+	}
+	return s.maxWait
 }
 
 // fixedOrder returns the order in which to take the names, as indexes.

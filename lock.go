@@ -157,7 +157,7 @@ func TryDo(ctx context.Context, l Locker, name string, fn func(ctx context.Conte
 // taker is Locker.Acquire or Locker.TryAcquire.
 type taker = func(l Locker, ctx context.Context, name string, opts ...Option) (*Handle, error)
 
-func do(ctx context.Context, l Locker, take taker, name string, fn func(context.Context, *Handle) error, opts []Option) (err error) {
+func do(ctx context.Context, l Locker, take taker, name string, fn func(context.Context, *Handle) error, opts []Option) error {
 	switch {
 	case isNil(l):
 		return fmt.Errorf("do %.64q: %w: nil Locker", name, ErrInvalid)
@@ -171,6 +171,11 @@ func do(ctx context.Context, l Locker, take taker, name string, fn func(context.
 	case h == nil || h.l == nil:
 		return fmt.Errorf("%w: the Locker returned no Handle", ErrInvalid)
 	}
+	return h.do(ctx, fn)
+}
+
+// do runs fn, and releases the lock.
+func (h *Handle) do(ctx context.Context, fn func(context.Context, *Handle) error) (err error) {
 	h.mu.Lock()
 	h.running++
 	h.mu.Unlock()
@@ -261,7 +266,7 @@ func New(s driver.Store, opts ...SetupOption) (Locker, error) {
 func (l *locker) configure(opts []SetupOption) error {
 	l.setup.ttl = min(max(DefaultTTL, l.traits.MinTTL), l.traits.MaxTTL)
 	l.setup.owner = hostOwner()
-	l.setup.log = slog.New(slog.DiscardHandler)
+	l.setup.log = noLogger
 	err := l.setup.apply(opts)
 	if err == nil {
 		err = l.setup.check(&l.traits)
@@ -275,6 +280,9 @@ func (l *locker) configure(opts []SetupOption) error {
 	l.events.log = l.setup.log
 	return nil
 }
+
+// noLogger is the Logger of a Locker that was given none.
+var noLogger = slog.New(slog.DiscardHandler)
 
 var hostOwner = sync.OnceValue(func() string {
 	host, err := os.Hostname()

@@ -12,6 +12,16 @@
 // does not run again, however long the job took. A period that failed, or whose process was
 // killed, runs at the next attempt.
 //
+// Give each schedule a name of its own, since a name has one record. To keep two jobs from
+// overlapping, give both the same [Lock].
+//
+// # Warnings
+//
+// A nil without a warning means that the period, or a later one of the same schedule, is
+// recorded as done. A scheduled time or a record that looks wrong is logged as a warning, to the
+// Locker's [lock.Logger] or else to [slog.Default]. Without [Every] or [Schedule], so is every
+// period that is skipped because of a later record.
+//
 // # What it does not promise
 //
 // Work can run twice. The record is written after the work, so the work is repeated if the
@@ -34,14 +44,13 @@ package once
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
+	"log/slog"
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/engine/optional"
+	"github.com/interlock-go/lock/internal/jobrun"
 )
 
 // Run is one attempt at a period. Its times are in UTC, and in whole milliseconds.
@@ -53,7 +62,10 @@ type Run struct {
 
 // ErrNotRecorded says that the job succeeded, but the store did not confirm the record. The
 // period may run again.
-var ErrNotRecorded = errors.New("the job succeeded, but may run again: its success was not recorded")
+var ErrNotRecorded = jobrun.ErrNotRecorded
+
+// ErrMissed says that the period has not succeeded, and that [StartWithin] has passed.
+var ErrMissed = jobrun.ErrMissed
 
 // Do runs fn for the period scheduled, unless that or a later period of the job name has
 // succeeded. It returns nil if the period has succeeded, now or before. All hosts must pass the
@@ -61,109 +73,74 @@ var ErrNotRecorded = errors.New("the job succeeded, but may run again: its succe
 //
 // fn runs under the exclusive lock name, for which Do waits as [lock.Do] does, with opts. So if
 // another host is running the job, Do takes over when that fails. fn's ctx ends with ctx or with
-// the lock, and [lock.FromContext] returns the lock.
+// the lock, and [lock.FromContext] returns the lock. opts may also have the options of this
+// package. The Locker's own MinHold is ignored, and one in opts applies only if fn ran.
 //
 // If fn returns nil the period has succeeded, so a function that stops early must return an
-// error. Do then writes the record. It tries for up to 30 s, or for 5 s after ctx has ended, and
-// returns ErrNotRecorded if that fails. If the lock was lost meanwhile, the record is written
-// too, and the error is lock.ErrLost.
+// error. Do then writes the record. It tries for as long as it holds the lock, and for at least
+// 30 s, but only for 5 s after ctx has ended. It returns ErrNotRecorded if that fails. If the
+// lock was lost meanwhile, the record is written too, and the error is lock.ErrLost.
 func Do(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
-	return job{locker: l, name: name, scheduled: scheduled, fn: fn, wait: true}.do(ctx, opts)
+	return do(ctx, jobrun.Job{Locker: l, Name: name, Scheduled: scheduled, Wait: true}, fn, opts)
 }
 
 // TryDo is Do with one attempt: it returns lock.ErrHeld at once if the period has not succeeded
 // yet, and another host has the lock. It waits only for a host that is copying the job's record to
 // another store.
 func TryDo(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
-	return job{locker: l, name: name, scheduled: scheduled, fn: fn}.do(ctx, opts)
+	return do(ctx, jobrun.Job{Locker: l, Name: name, Scheduled: scheduled}, fn, opts)
 }
 
 // Redo is Do for an operator: it runs fn even if the period has succeeded. The record does not
 // fall, so Run.Previous may be later than Run.Scheduled.
 func Redo(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
-	return job{locker: l, name: name, scheduled: scheduled, fn: fn, wait: true, again: true}.do(ctx, opts)
+	return do(ctx, jobrun.Job{Locker: l, Name: name, Scheduled: scheduled, Wait: true, Rerun: true}, fn, opts)
 }
 
-// job is one call of Do, TryDo or Redo.
-type job struct {
-	locker    lock.Locker
-	name      string
-	scheduled time.Time
-	fn        func(context.Context, Run) error
-	wait      bool // for the lock
-	again     bool // run even if the period has succeeded
-}
-
-func (j job) do(ctx context.Context, opts []lock.Option) error {
-	switch {
-	case j.fn == nil:
-		return fmt.Errorf("once %.64q: %w: nil function", j.name, lock.ErrInvalid)
-	case j.scheduled.Before(time.UnixMilli(1)) || j.scheduled.After(time.UnixMilli(driver.MaxRecord)):
-		return fmt.Errorf("once %.64q: %w: the scheduled time %v is not between 1970 and 9999", j.name, lock.ErrInvalid, j.scheduled)
+func do(ctx context.Context, j jobrun.Job, fn func(context.Context, Run) error, opts []lock.Option) error {
+	if fn == nil {
+		return fmt.Errorf("once %.64q: %w: nil function", j.Name, lock.ErrInvalid)
 	}
-	j.scheduled = time.UnixMilli(j.scheduled.UnixMilli()).UTC()
-
-	// A period that is done need not wait for the lock, which a later one may have.
-	switch last, unequal, err := read(ctx, j.locker, j.name); {
-	case err == nil && j.isDone(last):
-		if unequal {
-			_, _, _ = optional.TryCopyRecord(ctx, j.locker, j.name) // the next call tries again
-		}
-		return nil
-	case err != nil && !(j.wait && errors.Is(err, lock.ErrUnavailable)):
+	if err := apply(&j, opts); err != nil {
+		return fmt.Errorf("once %.64q: %w", j.Name, err)
+	}
+	j.Started = time.Now()
+	j.Warn = func(event jobrun.Event, text string) {
+		log := cmp.Or(optional.LoggerOf(j.Locker), slog.Default())
+		log.WarnContext(ctx, "once: "+text+advice[event], "event", string(event), "job", j.Name)
+	}
+	a, err := j.Begin(ctx)
+	if err != nil || a.Held == nil {
 		return err
 	}
-
-	opts = slices.Concat(opts, []lock.Option{lock.Slots(1)}) // even if the Locker's default is a shared lock
-	opts = append(opts, optional.TokenIfAny())
-	withLock := tryPastCopy
-	if j.wait {
-		withLock = lock.Do
-	}
-	skipped := false
-	err := withLock(ctx, j.locker, j.name, func(locked context.Context, h *lock.Handle) error {
-		var last time.Time
-		var unequal bool
-		err := retry(locked, func(ctx context.Context) (err error) {
-			last, unequal, err = read(ctx, j.locker, j.name)
-			return err
-		})
-		if skipped = err == nil && j.isDone(last); skipped {
-			if unequal {
-				_ = write(locked, j.locker, j.name, last) // the next call tries again
-			}
-			return nil
-		}
-		// After a loss another host may have run the period, and a read that it ended is no outage.
-		if err := cmp.Or(h.Err(), err); err != nil {
+	return hold(ctx, a.Held, func(locked context.Context) error {
+		token, _ := a.Held[0].Token()
+		if err := fn(locked, Run{Scheduled: a.Period, Previous: a.Last, Token: token}); err != nil {
 			return err
 		}
-		token, _ := h.Token()
-		if err := j.fn(locked, Run{Scheduled: j.scheduled, Previous: last, Token: token}); err != nil {
-			return err
-		}
-		return raise(ctx, j.locker, j.name, j.scheduled)
-	}, opts...)
-	if skipped {
-		return nil
-	}
-	return err
-}
-
-// tryPastCopy is lock.TryDo, but waits for a holder that only copies the job's record.
-func tryPastCopy(ctx context.Context, l lock.Locker, name string, fn func(context.Context, *lock.Handle) error, opts ...lock.Option) (err error) {
-	_ = optional.TryPastCopy(ctx, l, func() error {
-		ran := false
-		err = lock.TryDo(ctx, l, name, func(ctx context.Context, h *lock.Handle) error {
-			ran = true
-			return fn(ctx, h)
-		}, opts...)
-		if ran { // an ErrHeld is the job's own
-			return nil
-		}
-		return err
+		return a.Record(ctx)
 	})
-	return err
 }
 
-func (j job) isDone(last time.Time) bool { return !j.again && !last.Before(j.scheduled) }
+// advice says what the user can do about a warning.
+var advice = map[jobrun.Event]string{
+	jobrun.FutureRecord:  "; check the hosts' clocks, then remove the record with once.Remove",
+	jobrun.ForeignRecord: "; if two schedules share this name, give each its own, and keep them apart with once.Lock",
+}
+
+// hold is lock.Do for several locks that are held already. lock.FromContext finds the first.
+func hold(ctx context.Context, held lock.Handles, fn func(context.Context) error) error {
+	if len(held) == 0 {
+		return fn(ctx)
+	}
+	inner, outer := held[:len(held)-1], held[len(held)-1]
+	entered := false
+	err := optional.Hold(ctx, outer, func(ctx context.Context, _ *lock.Handle) error {
+		entered = true
+		return hold(ctx, inner, fn)
+	})
+	if !entered {
+		_ = inner.Release(ctx) // what is not confirmed goes on in the background
+	}
+	return err
+}

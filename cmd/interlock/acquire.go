@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/jobrun"
 )
 
 // lockOptions are the flags of all commands that hold a lock.
@@ -69,13 +70,18 @@ func takeNamed(l lock.Locker, name string, slots int, own ...lock.Option) takeFu
 	}
 }
 
-// acquire takes the lock name. However short --wait is, it makes one complete attempt.
+// acquire takes the lock name, and reports the wait.
 func (o *lockOptions) acquire(ctx context.Context, r *reporter, l lock.Locker, name string, take takeFunc) (*lock.Handle, error) {
 	why := slowStore
 	if o.wait.set {
 		why = lockReason(r, l, name)
 	}
 	defer r.await(plainText(name), why)()
+	return o.takeWithinWait(ctx, take)
+}
+
+// takeWithinWait takes a lock. However short --wait is, it makes one complete attempt.
+func (o *lockOptions) takeWithinWait(ctx context.Context, take takeFunc) (*lock.Handle, error) {
 	// A wait that ends before the store's first reply looks like an outage, so try first.
 	var first error
 	if !o.wait.forever && time.Until(o.deadline) < shortWait {
@@ -198,6 +204,12 @@ func (o *lockOptions) failed(r *reporter, cmd *cobra.Command, err error) int {
 // notAcquired reports why the lock was not acquired, and returns the exit code.
 func notAcquired(r *reporter, cmd *cobra.Command, err error) int {
 	switch {
+	case errors.Is(err, jobrun.ErrMissed):
+		r.fail("missed", err.Error()+"; to run it anyway, add --rerun")
+		return exitMissed
+	case errors.Is(err, errBlocked):
+		r.warn("held", err.Error())
+		return exitHeld
 	case errors.Is(err, lock.ErrHeld):
 		r.skipped("held", err.Error())
 		return exitHeld

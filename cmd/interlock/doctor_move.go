@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
@@ -195,9 +196,9 @@ func checkRecords(ctx context.Context, first, second *examined, jobs []string) (
 		case latest.IsZero():
 			all = append(all, moveProblem(name+" has no record on either store", "the job has never succeeded, or has another name", "check the name, and the prefix in the URLs"))
 		case a.Equal(b):
-			all = append(all, moveNote(fmt.Sprintf("both stores have the record of %s, %s", name, periodText(latest)), ""))
+			all = append(all, moveNote(fmt.Sprintf("both stores have the record of %s, %s", name, jobrun.Format(latest)), ""))
 		default:
-			all = append(all, moveProblem(fmt.Sprintf("the record of %s, %s, has not reached %s", name, periodText(latest), behind.label()),
+			all = append(all, moveProblem(fmt.Sprintf("the record of %s, %s, has not reached %s", name, jobrun.Format(latest), behind.label()),
 				repeats, "with both URLs, run: interlock copy-records "+shellWord(job)))
 		}
 	}

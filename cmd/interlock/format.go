@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/interlock-go/lock/internal/jobrun"
 )
 
 // table aligns rows in columns. If they are wider than the terminal, it shortens the
@@ -74,7 +76,7 @@ func short(d time.Duration) string {
 
 // describePeriod names a period by its scheduled time, and says how long ago that was.
 func describePeriod(scheduled, now time.Time) string {
-	text := "the period of " + periodText(scheduled)
+	text := "the period of " + jobrun.Format(scheduled)
 	if scheduled.After(now) {
 		return text + " (in " + short(scheduled.Sub(now)) + ")"
 	}

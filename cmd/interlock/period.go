@@ -5,6 +5,8 @@ import (
 	_ "time/tzdata" // The image has no zoneinfo.
 
 	cron "github.com/netresearch/go-cron"
+
+	"github.com/interlock-go/lock/internal/jobrun"
 )
 
 // searchYears limits the search for a scheduled time. The rarest date, 29 February on a
@@ -35,7 +37,7 @@ func (p *period) isSet() bool    { return p.text != "" }
 // time. Expressions with a star in the minute or hour simply follow the clock.
 func (p *period) next(t time.Time) time.Time {
 	if p.every > 0 {
-		return p.latest(t).Add(p.every)
+		return jobrun.Every(p.every)(t)
 	}
 	// Each turn searches one span in which the zone's offset is constant.
 	for span, limit := t.In(p.zone), t.AddDate(searchYears, 0, 0); span.Before(limit); {
@@ -66,23 +68,7 @@ func (p *period) next(t time.Time) time.Time {
 
 // latest returns the last scheduled time that is not after t, in UTC. Durations count from
 // Monday, 1 January of the year 1, so they agree with a Go program that calls Time.Truncate.
-func (p *period) latest(t time.Time) time.Time {
-	if p.every > 0 {
-		return t.UTC().Truncate(p.every)
-	}
-	// A binary search for the last second whose next scheduled time has come.
-	from, to := t.AddDate(-searchYears, 0, 0).Unix(), t.Unix()
-	var found time.Time
-	for from < to {
-		middle := from + (to-from)/2
-		if next := p.next(time.Unix(middle, 0)); next.IsZero() || next.After(t) {
-			to = middle
-		} else {
-			from, found = middle+1, next
-		}
-	}
-	return found
-}
+func (p *period) latest(t time.Time) time.Time { return jobrun.Schedule(p.next).Latest(t) }
 
 // at returns the period that --scheduled selects, or the current one if it is not set. A time
 // without an offset is in the period's zone. A date alone selects the first period that

@@ -5,129 +5,153 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/engine/optional"
-	"github.com/interlock-go/lock/once"
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/jobrun"
 )
 
-// maxAhead is how far --scheduled may lie in the future, since a scheduler's clock may be ahead.
-const maxAhead = time.Minute
-
-// periodSource takes the lock through package once. Its function has a goroutine of its own, and
-// lasts from take to giveBack: if COMMAND's processes cannot be killed, it must never return.
+// periodSource takes the locks of run --once-per. The rules are in package jobrun.
 type periodSource struct {
 	*runOptions
 
-	current time.Time  // the period to run
-	run     once.Run   // set by take
-	outcome chan error // what the function returns
-	result  chan error // what package once returns
+	job     jobrun.Job
+	attempt *jobrun.Attempt // set by take
 }
 
 func newPeriodSource(o *runOptions) (lockSource, error) {
-	s := &periodSource{runOptions: o, current: o.period.at(o.scheduled), outcome: make(chan error), result: make(chan error)}
-	limit := time.Now().Add(maxAhead)
-	if s.current.After(limit) || !o.scheduled.noOffset && o.scheduled.t.After(limit) {
+	j := jobrun.Job{
+		Name: o.name, Locks: o.locks, Schedule: o.period.next, Started: time.Now(), StartWithin: o.startWithin,
+		Wait: o.wait.forever || o.wait.d > 0, Rerun: o.rerun,
+	}
+	if !o.scheduled.t.IsZero() {
+		j.Scheduled = o.period.at(o.scheduled)
+	}
+	if jobrun.IsFuture(j.Scheduled, j.Started) || !o.scheduled.noOffset && jobrun.IsFuture(o.scheduled.t, j.Started) {
 		return nil, errors.New("--scheduled is in the future: its success would block every period until then")
 	}
-	return s, nil
+	return &periodSource{runOptions: o, job: j}, nil
 }
 
 func (s *periodSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
-	h, err := s.acquire(ctx, r, l, s.name, func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error) {
-		return s.start(ctx, l, wait, opts)
-	})
-	if errors.Is(err, errSkipped) {
-		last, _ := once.Last(ctx, l, s.name) // only for the message
-		s.reportSkip(r, last)
-	}
+	waiter := &jobLocker{Locker: l, options: &s.lockOptions, report: r, job: s.name}
+	s.job.Locker, s.job.OnEarly = waiter, waiter.awaitPeriod
+	s.job.Warn = func(event jobrun.Event, text string) { r.warn(string(event), "warning: "+text+advice(event, s.name)) }
+	endWait := r.await(plainText(s.name), waiter.reason)
+	a, err := s.job.Begin(ctx)
+	endWait()
 	if err != nil {
-		return grant{}, err
+		return grant{}, s.explain(ctx, l, err)
 	}
-	s.warnOfFuture(r, s.run.Previous)
-	return grant{handle: h, env: []string{"LOCK_PERIOD=" + periodText(s.run.Scheduled), "LOCK_PREVIOUS=" + periodText(s.run.Previous)}}, nil
+	if a.Held == nil {
+		s.reportSkip(r, a)
+		return grant{}, errSkipped
+	}
+	s.attempt = a
+	env := []string{"LOCK_PERIOD=" + jobrun.Format(a.Period), "LOCK_PREVIOUS=" + jobrun.Format(a.Last)}
+	return grant{handle: a.Held[0], others: a.Held[1:], env: env}, nil
 }
 
-// start calls package once, and returns when that has called its function, or has returned.
-func (s *periodSource) start(ctx context.Context, l lock.Locker, wait bool, opts []lock.Option) (*lock.Handle, error) {
-	do := once.TryDo
-	switch {
-	case s.rerun && wait:
-		do = once.Redo
-	case s.rerun:
-		do, l = once.Redo, tryLocker{l}
-	case wait:
-		do = once.Do
+func (s *periodSource) giveBack(_ *reporter, _ *lock.Handle, succeeded bool) (keptLock, error) {
+	var notRecorded error
+	if succeeded {
+		ctx, stop := interruptible()
+		notRecorded = s.attempt.Record(ctx)
+		stop()
 	}
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer context.AfterFunc(ctx, cancel)() // ctx governs only the wait
-	granted := make(chan *lock.Handle)
-	go func() {
-		defer cancel()
-		s.result <- do(life, l, s.name, s.current, func(ctx context.Context, run once.Run) error {
-			h, _ := lock.FromContext(ctx)
-			s.run = run
-			granted <- h
-			return <-s.outcome
-		}, opts...)
-	}()
-	select {
-	case h := <-granted:
-		return h, nil
-	case err := <-s.result:
-		return nil, cmp.Or(err, errSkipped)
-	}
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+	defer cancel()
+	return keptLock{}, cmp.Or(notRecorded, s.attempt.Held.Release(ctx))
 }
 
-func (s *periodSource) giveBack(_ *reporter, h *lock.Handle, succeeded bool) (keptLock, error) {
-	var outcome error
-	if !succeeded {
-		outcome = errors.New("the command failed")
-	}
-	s.outcome <- outcome
-	if err := <-s.result; errors.Is(err, once.ErrNotRecorded) {
-		return keptLock{}, err
-	}
-	return keptLock{}, release(h) // package once has released it, but does not tell if that failed
-}
-
-func (s *periodSource) reportSkip(r *reporter, last time.Time) {
-	text := fmt.Sprintf("skipped: the period %s of %q has succeeded", periodText(s.current), s.name)
-	if last.After(s.current) {
-		text = fmt.Sprintf("skipped the period %s of %q: the later period %s has succeeded", periodText(s.current), s.name, periodText(last))
+func (s *periodSource) reportSkip(r *reporter, a *jobrun.Attempt) {
+	period := jobrun.Format(a.Period)
+	text := fmt.Sprintf("skipped: the period %s of %q has succeeded", period, s.name)
+	if a.Last.After(a.Period) {
+		text = fmt.Sprintf("skipped the period %s of %q: the later period %s has succeeded", period, s.name, jobrun.Format(a.Last))
 	}
 	r.skipped("done", text)
-	s.warnOfFuture(r, last)
 }
 
-// warnOfFuture reports a record that blocks periods to come. A record of the next period is no
-// fault: another host's clock may be a little ahead.
-func (s *periodSource) warnOfFuture(r *reporter, last time.Time) {
-	if last.After(s.period.next(time.Now())) {
-		r.warn("future-record", fmt.Sprintf("warning: the last success of %[1]q is in the future, so no period runs until after %[2]s; "+
-			"check the hosts' clocks, then remove the record with: interlock forget %[1]q", s.name, periodText(last)))
-	}
+// advice returns what the user can do about a warning for the job name, as the end of a sentence.
+func advice(event jobrun.Event, name string) string {
+	return map[jobrun.Event]string{
+		jobrun.FutureRecord:  fmt.Sprintf("; check the hosts' clocks, then remove the record with: interlock forget %q", name),
+		jobrun.ForeignRecord: "; unless the schedule has just changed, give each schedule its own name, and keep them apart with --lock",
+	}[event]
 }
 
-// periodText returns t in RFC 3339, or "" if it is zero.
-func periodText(t time.Time) string {
-	if t.IsZero() {
-		return ""
-	}
-	return t.UTC().Format(time.RFC3339Nano)
-}
+// errBlocked marks an ErrHeld that --quiet must not hide, since the holder does not run this job.
+var errBlocked = errors.New("no host is running the job")
 
-// tryLocker never waits for a job that has the lock.
-type tryLocker struct{ lock.Locker }
-
-func (l tryLocker) Unwrap() lock.Locker { return l.Locker }
-
-func (l tryLocker) Acquire(ctx context.Context, name string, opts ...lock.Option) (h *lock.Handle, err error) {
-	err = optional.TryPastCopy(ctx, l, func() (err error) {
-		h, err = l.TryAcquire(ctx, name, opts...)
+// explain adds errBlocked to err if another job has a lock of --lock.
+func (s *periodSource) explain(ctx context.Context, l lock.Locker, err error) error {
+	held, ok := errors.AsType[*lock.HeldError](err)
+	// Locks are taken in byte order, so whoever runs this job has a later one only with the job's own.
+	if !ok || held.Name == s.name || held.Name < s.name && s.runsElsewhere(ctx, l) {
 		return err
+	}
+	return fmt.Errorf("%w %q: %w; set --wait to outlast the other job", errBlocked, s.name, err)
+}
+
+// runsElsewhere reports whether another host has the job's own lock, or has just done the period.
+// It looks twice, since that host may be between two of its locks.
+func (s *periodSource) runsElsewhere(ctx context.Context, l lock.Locker) bool {
+	ctx, cancel := context.WithTimeout(ctx, optionalRecordTimeout)
+	defer cancel()
+	look := func() bool {
+		if entries, _ := lock.Inspect(ctx, l, s.name); isHeld(entries) {
+			return true
+		}
+		last, _ := jobrun.Last(ctx, l, s.name)
+		return !s.rerun && !last.Before(s.period.at(s.scheduled))
+	}
+	return look() || backoff.Sleep(ctx, noticeable) && look()
+}
+
+// jobLocker waits for each of a job's locks as run does for one, and knows what the job waits for.
+type jobLocker struct {
+	lock.Locker
+
+	options *lockOptions
+	report  *reporter
+	job     string
+	name    atomic.Pointer[string]    // the lock that Acquire waits for
+	next    atomic.Pointer[time.Time] // the period that an early start waits for
+}
+
+func (l *jobLocker) Unwrap() lock.Locker { return l.Locker }
+
+func (l *jobLocker) Acquire(ctx context.Context, name string, own ...lock.Option) (*lock.Handle, error) {
+	l.name.Store(&name)
+	defer l.name.Store(nil)
+	return l.options.takeWithinWait(ctx, func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error) {
+		if wait {
+			return l.Locker.Acquire(ctx, name, append(opts, own...)...)
+		}
+		return jobrun.Try(ctx, l.Locker, name, append(opts, own...)...)
 	})
-	return h, err
+}
+
+// awaitPeriod keeps the time until the period next from using up --wait.
+func (l *jobLocker) awaitPeriod(next time.Time) {
+	l.next.Store(&next)
+	l.options.deadline = l.options.deadline.Add(max(time.Until(next), 0))
+}
+
+func (l *jobLocker) reason(ctx context.Context, waited time.Duration) waitReason {
+	if next := l.next.Load(); next != nil && time.Until(*next) > 0 {
+		return waitReason{text: "the next period begins in " + short(time.Until(*next)), id: "period"}
+	}
+	name := l.name.Load()
+	if name == nil {
+		return slowStore(ctx, waited)
+	}
+	reason := lockReason(l.report, l.Locker, *name)(ctx, waited)
+	if *name != l.job && reason.text != "" {
+		reason.text = "lock " + plainText(*name) + ": " + reason.text
+	}
+	return reason
 }

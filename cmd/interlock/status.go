@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -20,12 +21,8 @@ const (
 	exitOverdue = 2 // the job needs attention; monitoring plugins use 2 for "critical"
 )
 
-const (
-	// toleratedSkew is how far a record may be ahead of this host's clock without a warning.
-	toleratedSkew = time.Minute
-	// optionalRecordTimeout limits the wait for a record on which the exit code does not depend.
-	optionalRecordTimeout = 5 * time.Second
-)
+// optionalRecordTimeout limits the wait for a record on which the exit code does not depend.
+const optionalRecordTimeout = 5 * time.Second
 
 const statusLong = `Status shows the holders and waiters of the lock NAME, and the last period in which
 "interlock run --once-per" succeeded. It is read-only.
@@ -44,7 +41,7 @@ Exit codes:
       0  held; with --overdue: the job is up to date
       1  not held
       2  with --overdue: the job is overdue, has never succeeded, or its record is
-         more than a minute in the future
+         more than a minute in the future or not a time of this schedule
      64  invalid arguments or URL, or unsupported by the store
      69  store unavailable, or access denied`
 
@@ -137,6 +134,7 @@ const (
 	jobOverdue = "overdue"
 	jobNever   = "never"
 	jobFuture  = "future"
+	jobForeign = "foreign"
 )
 
 // jobState is what a record says about its job.
@@ -144,19 +142,23 @@ type jobState struct {
 	name      string
 	now, last time.Time
 	verdict   string
+	foreign   bool      // last is not a time of the job's schedule
 	missed    time.Time // the first period after last, if the job is overdue
 }
 
 func (o *statusFlags) stateAt(now time.Time, name string, last time.Time) jobState {
 	s := jobState{name: name, now: now, last: last}
+	s.foreign = o.period.isSet() && !last.IsZero() && !jobrun.Schedule(o.period.next).Has(last)
 	switch {
-	case last.Sub(now) > toleratedSkew:
+	case jobrun.IsFuture(last, now):
 		s.verdict = jobFuture
 	case !o.period.isSet():
 	case last.IsZero():
 		s.verdict = jobNever
 	case last.Before(o.period.latest(now.Add(-o.overdue))):
 		s.verdict, s.missed = jobOverdue, o.period.next(last)
+	case s.foreign:
+		s.verdict = jobForeign
 	default:
 		s.verdict = jobOK
 	}
@@ -176,6 +178,9 @@ func (s jobState) text() string {
 	case jobFuture:
 		text += "the record is in the future, so all periods until then are skipped; if this host's clock is right, " +
 			"remove the record with: interlock forget " + shellWord(s.name) + "\n"
+	}
+	if s.foreign {
+		text += "the last success is not a time of this schedule" + advice(jobrun.ForeignRecord, s.name) + "\n"
 	}
 	return text
 }

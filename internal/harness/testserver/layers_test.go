@@ -28,6 +28,8 @@ func mayImport(from, to string) bool {
 		return under(to, "/internal/base", "/internal/engine", "/driver")
 	case under(from, "/internal/storekit"):
 		return to == "" || under(to, "/internal/base", "/internal/storekit", "/driver")
+	case to == "/internal/jobrun":
+		return from == "/once" || from == "/cmd/interlock"
 	case under(to, "/internal/testrig"):
 		return under(from, "/internal/testrig", "/test")
 	case under(to, "/internal/harness"):
