@@ -40,7 +40,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		all = append(all, checkup.Finding{
 			What: "the server ignores If-Match on DELETE, or on a PUT of a missing object",
 			Why:  "Lockers therefore delete nothing, and each name keeps a small object for ever",
-			Mend: "use a bounded set of names; if this is MinIO on several nodes, read What breaks it in docs/backends/s3.md",
+			Mend: "use a bounded set of names, and delete no object of a name in use; if this is MinIO on several nodes, read What breaks it in docs/backends/s3.md",
 		})
 	}
 	all = append(all, b.checkLifecycle(ctx, found.expiration)...)

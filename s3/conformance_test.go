@@ -8,7 +8,9 @@ import (
 	"os"
 	"regexp"
 	"testing"
+	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/lease"
@@ -47,7 +49,19 @@ func pathOf(name string) string {
 	return (&url.URL{Path: "/shop/" + b.objectName(lease.Key("", name))}).EscapedPath()
 }
 
-func subject(t *testing.T, need func(testing.TB) *testserver.S3) conformance.Subject {
+func stealByDelete(ctx context.Context, s *testserver.S3, name string) error {
+	_, err := s.Do(ctx, http.MethodDelete, pathOf(name), "")
+	return err
+}
+
+// stealByOverwrite leaves a record with no holder, no token and a new ETag. On MinIO a write
+// in flight, such as a renewal or a hedged copy, would undo a DELETE.
+func stealByOverwrite(ctx context.Context, s *testserver.S3, name string) error {
+	_, err := s.Do(ctx, http.MethodPut, pathOf(name), probeChange("", "").Data)
+	return err
+}
+
+func subject(t *testing.T, need func(testing.TB) *testserver.S3, steal func(context.Context, *testserver.S3, string) error) conformance.Subject {
 	endpoint := regexp.MustCompile(`endpoint=http://([^&]*)`)
 	return conformance.Subject{
 		Start: func(context.Context) (*conformance.Server, error) {
@@ -59,10 +73,7 @@ func subject(t *testing.T, need func(testing.TB) *testserver.S3) conformance.Sub
 				Login: func(ctx context.Context, user, password string) error {
 					return s.AddUserWithPolicy(ctx, user, password, policy)
 				},
-				Steal: func(ctx context.Context, name string) error {
-					_, err := s.Do(ctx, http.MethodDelete, pathOf(name), "")
-					return err
-				},
+				Steal: func(ctx context.Context, name string) error { return steal(ctx, s, name) },
 				Residue: func(ctx context.Context, name string) ([]string, error) {
 					record, err := s.Do(ctx, http.MethodGet, pathOf(name), "")
 					if err != nil && !errors.Is(err, testserver.ErrNotFound) {
@@ -82,11 +93,34 @@ func subject(t *testing.T, need func(testing.TB) *testserver.S3) conformance.Sub
 }
 
 func TestConformance_SeaweedFS_Extra(t *testing.T) {
-	conformance.Run(t, subject(t, testserver.NeedSeaweedFS))
+	conformance.Run(t, subject(t, testserver.NeedSeaweedFS, stealByDelete))
 }
 
 func TestConformance_MinIO_Extra(t *testing.T) {
-	s := subject(t, testserver.NeedMinIO)
+	s := subject(t, testserver.NeedMinIO, stealByOverwrite)
 	s.Maintenance = false // its checks are of the client alone
 	conformance.Run(t, s)
+}
+
+// With no write in flight, the rules for a theft hold for a DELETE too.
+func TestConformance_MinIO_DeletionIsTold_Extra(t *testing.T) {
+	server := testserver.NeedMinIO(t)
+	s, l := openStore(t, deploy(t, server))
+	for range maxCopies {
+		s.bucket.hedging.copies <- struct{}{} // so that no write is hedged
+	}
+	var last lock.Token
+	stolen := func() *lock.Handle {
+		h, err := l.Acquire(expect.Context(t), "name", lock.WithToken(), lock.TTL(time.Hour))
+		expect.OK(t, err)
+		token, _ := h.Token()
+		if token <= last {
+			t.Errorf("the token was %d, and %d after the deletion", last, token)
+		}
+		last = token
+		expect.OK(t, stealByDelete(expect.Context(t), server, "name"))
+		return h
+	}
+	wantError(t, stolen().Release(expect.Context(t)), lock.ErrLost, "")
+	wantError(t, stolen().Extend(expect.Context(t), 2*time.Hour), lock.ErrLost, "")
 }

@@ -98,7 +98,7 @@ func TestRenew_DelayedAndOvertakenStartsOverAtOnce(t *testing.T) {
 	})
 }
 
-// SeaweedFS lets each write sleep for a second that overlaps another, such as the copies of a slow one.
+// SeaweedFS lets a write sleep for two seconds if it overlaps another, as the copies of a slow one do.
 func TestRenew_AfterOneSlowWrite_IsStillHedged(t *testing.T) {
 	inMemory(t, func(t *testing.T, m *memoryMock) {
 		h, err := m.mustOpen(t).Acquire(expect.Context(t), "name")

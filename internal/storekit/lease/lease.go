@@ -136,7 +136,8 @@ type Config struct {
 	// VersionsRecur says that Version is a hash of Data, as an ETag is. Each write then has a nonce.
 	VersionsRecur bool
 	// Recreates says that Write may apply a change to a record that was deleted. Each write then
-	// follows a read, so that a holder learns of the deletion. No sweep may delete records.
+	// follows a read, so that a holder learns of the deletion. A write in flight still undoes it,
+	// and may set the token back, so no sweep may delete records.
 	Recreates bool
 	// ClockFloor says that the storage has no counter for Snapshot.Floor, so that tokens come from its
 	// clock, which must be read after the record. A record gives its first token in the tick after its
