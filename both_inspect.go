@@ -28,7 +28,7 @@ func (b *both) Inspect(ctx context.Context, name string) ([]Entry, error) {
 	seen := entryCounts{}
 	for i := range found {
 		for _, e := range found[i] {
-			halfway := !e.Waits && (i == b.start || b.tie) && onlyWaits(e.Owner, found[1-i])
+			halfway := !e.Waits && !e.Detachable && (i == b.start || b.tie) && onlyWaits(e.Owner, found[1-i])
 			if !halfway && seen.add(i, &e) {
 				entries = append(entries, e)
 			}
@@ -41,7 +41,7 @@ func (b *both) Inspect(ctx context.Context, name string) ([]Entry, error) {
 // onlyWaits reports whether the owner is a waiter among entries, and no holder. Its lock on the
 // other store is then only the first half of its wait.
 func onlyWaits(owner string, entries []Entry) bool {
-	i := slices.IndexFunc(entries, func(e Entry) bool { return e.Owner == owner })
+	i := slices.IndexFunc(entries, func(e Entry) bool { return e.Owner == owner && !e.Detachable })
 	return owner != "" && i >= 0 && entries[i].Waits // holders come first
 }
 
@@ -86,11 +86,11 @@ func (b *both) Revoke(ctx context.Context, e Entry) error {
 // the given side. After releaseWithMinHold no process would free it when e is broken. It leaves
 // out a Tied store, where Break ends a whole session.
 func (b *both) secondLockOf(ctx context.Context, side int, e Entry) (Entry, bool) {
-	if side != 0 || e.Owner == "" || b.owned == nil || b.owned[1].traits.Tied {
+	if side != 0 || e.Owner == "" || e.Detachable || b.owned == nil || b.owned[1].traits.Tied {
 		return Entry{}, false
 	}
 	found, _ := Inspect(ctx, b.sides[1].Locker, e.Name) // after an error, the next Inspect shows what is left
-	found = slices.DeleteFunc(found, func(o Entry) bool { return o.Waits || o.Owner != e.Owner })
+	found = slices.DeleteFunc(found, func(o Entry) bool { return o.Waits || o.Detachable || o.Owner != e.Owner })
 	if len(found) != 1 {
 		return Entry{}, false
 	}
@@ -110,6 +110,7 @@ func (c entryCounts) add(side int, e *Entry) bool {
 	key := [2]string{e.Name, e.Owner}
 	switch {
 	case e.Waits: // a caller waits on one store at a time
+	case e.Detachable: // it is on one store only
 	case e.Owner == "": // showing a holder twice is better than hiding another
 	case side == 0:
 		c[key]++

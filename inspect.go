@@ -96,8 +96,9 @@ func List(ctx context.Context, l Locker, prefix string) iter.Seq2[Entry, error] 
 // Break also frees a lock that was released, and remains only because of [MinHold].
 //
 // A detached lock is freed at once, and its ticket stops working. If a process has resumed
-// the lock, Break treats that process as the holder. If that process is dead, call Break
-// again after its TTL.
+// the lock, Break treats that process as the holder. Break does not wait for it: l frees the
+// lock in the background, once that process has given it up or its TTL is over. If you close l
+// before then, or Break fails, call Break again.
 func Break(ctx context.Context, l Locker, e Entry) error {
 	o, s, err := inspector(ctx, l)
 	if err != nil {
@@ -108,6 +109,9 @@ func Break(ctx context.Context, l Locker, e Entry) error {
 	}
 	if o.detacher != nil && isDetachable(e.ID) && (err == nil || e.Lost && errors.Is(err, driver.ErrTaken)) {
 		err = o.freeRevoked(ctx, e)
+		if err == nil {
+			go o.freeWhenUnused(e)
+		}
 	}
 	if errors.Is(err, driver.ErrTaken) {
 		err = fmt.Errorf("%w: no longer held by that holder", ErrReleased)

@@ -26,7 +26,11 @@ It also frees a lock that only --min-hold keeps. A dead holder's lock expires ju
 soon without break.
 
 A lock of "interlock acquire" is freed at once, and its ticket becomes stale. If a process
-works under the ticket, break waits for that as for any holder.
+works under the ticket, break frees the lock when that process has stopped, or when its
+TTL is over. If you interrupt that wait, repeat break.
+
+With --owner, break revokes only the holders that have exactly that label, and does not
+ask for confirmation. On postgres:// and mysql://, only leaders have a label.
 
 File locks never expire: kill a holder that does not release. On postgres://, break
 terminates the holder's session immediately. mysql:// is not supported.
@@ -37,20 +41,30 @@ Exit codes:
       1  not held, or not confirmed
      64  invalid arguments or URL, or unsupported by the store
      69  store unavailable, or access denied
-     75  the holder changed, or has not released the lock yet`
+     75  the holder is not --owner, has changed, or has not released the lock yet`
+
+// breakOutageTimeout is how long the store may be unavailable while break waits for a release.
+const breakOutageTimeout = 30 * time.Second
+
+// breakOptions are the flags of break.
+type breakOptions struct {
+	inspectFlags
+
+	yes   bool
+	owner string // "" stands for any
+}
 
 func newBreak(code *int) *cobra.Command {
-	var o inspectFlags
-	var yes bool
+	var o breakOptions
 	cmd := &cobra.Command{
 		Use:     "break [flags] NAME",
 		Short:   "Revoke a lock from a stuck holder",
 		Long:    breakLong,
-		Example: "  interlock break nightly-report",
+		Example: "  interlock break nightly-report\n" + `  interlock break --owner "run $RUN_ID" deploy`,
 		Args:    oneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes && !isTerminal(os.Stdin) {
-				return misuse{cmd, errors.New("standard input is not a terminal: pass --yes to confirm")}
+			if err := o.check(cmd); err != nil {
+				return misuse{cmd, err}
 			}
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
 				// Opening for writing may create the store's prefix, with this user as its owner.
@@ -63,52 +77,84 @@ func newBreak(code *int) *cobra.Command {
 					return exitFree, nil
 				}
 				if o.second != "" {
-					return o.breakBoth(ctx, cmd, l, args[0], yes)
+					return o.breakBoth(ctx, cmd, l, args[0])
 				}
 				if l, err = o.connect(ctx, noWarnings); err != nil {
 					return 0, err
 				}
 				defer l.Close()
-				return o.breakLock(ctx, cmd, l, args[0], yes)
+				return o.breakLock(ctx, cmd, l, args[0])
 			})
 			return nil
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation")
+	cmd.Flags().StringVar(&o.owner, "owner", "", "revoke only from holders with exactly this label, without confirmation")
 	return cmd
 }
 
-func (o *inspectFlags) breakLock(ctx context.Context, cmd *cobra.Command, l lock.Locker, name string, yes bool) (int, error) {
-	holders, err := o.confirm(ctx, cmd, l, name, yes)
+func (o *breakOptions) check(cmd *cobra.Command) error {
+	switch {
+	case cmd.Flags().Changed("owner") && o.owner == "":
+		return errors.New("--owner is empty: expected the label with which the lock was acquired")
+	case len(o.owner) > lock.MaxOwnerLen:
+		return fmt.Errorf("--owner has %d bytes, and a label has at most %d", len(o.owner), lock.MaxOwnerLen)
+	case o.asks() && !isTerminal(os.Stdin):
+		return errors.New("standard input is not a terminal: pass --yes to confirm")
+	}
+	return nil
+}
+
+func (o *breakOptions) asks() bool { return !o.yes && o.owner == "" }
+
+func (o *breakOptions) breakLock(ctx context.Context, cmd *cobra.Command, l lock.Locker, name string) (int, error) {
+	holders, code, err := o.confirm(ctx, cmd, l, name)
 	if len(holders) == 0 {
-		return exitFree, err
+		return code, err
 	}
 	return revoke(ctx, cmd.ErrOrStderr(), l, name, holders)
 }
 
-// confirm shows the lock's holders, and returns them if the user wants them to lose it.
-func (o *inspectFlags) confirm(ctx context.Context, cmd *cobra.Command, l lock.Locker, name string, yes bool) ([]lock.Entry, error) {
+// confirm shows the lock's holders, and returns those that the user wants to lose it. If there
+// are none, it returns the exit code.
+func (o *breakOptions) confirm(ctx context.Context, cmd *cobra.Command, l lock.Locker, name string) ([]lock.Entry, int, error) {
 	all, err := inspect(ctx, l, name)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	out := cmd.ErrOrStderr() // messages for people; the table of holders goes to standard output
-	if len(all) == 0 || all[0].Waits {
+	if !isHeld(all) {
 		fmt.Fprintf(out, "%s is not held\n", plainText(name))
-		return nil, nil
+		return nil, exitFree, nil
 	}
 	if err := o.show(cmd.OutOrStdout(), all); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	holders := holdersIn(all)
-	if !yes {
+	if o.asks() {
 		fmt.Fprintf(out, "Revoke the lock held by %s? [y/N] ", ownersOf(holders))
 		if said, err := answer(ctx); err != nil || !said {
-			return nil, err
+			return nil, exitFree, err
 		}
 	}
-	return holders, nil
+	if o.owner == "" {
+		return holders, 0, nil
+	}
+	return o.matchOwner(out, name, holders)
+}
+
+// matchOwner returns the holders that have the label in --owner, or else the exit code.
+func (o *breakOptions) matchOwner(out io.Writer, name string, holders []lock.Entry) ([]lock.Entry, int, error) {
+	matching := slices.DeleteFunc(slices.Clone(holders), func(e lock.Entry) bool { return e.Owner != o.owner })
+	switch {
+	case len(matching) > 0:
+		return matching, 0, nil
+	case !slices.ContainsFunc(holders, func(e lock.Entry) bool { return e.Owner != "" }):
+		return nil, 0, fmt.Errorf("%w: --owner: the store shows no label for the holder of %s, so nothing was revoked", lock.ErrUnsupported, plainText(name))
+	}
+	fmt.Fprintf(out, "%s is held by %s, not by %s: nothing was revoked\n", plainText(name), ownersOf(holders), plainText(o.owner))
+	return nil, exitHeld, nil
 }
 
 func holdersIn(all []lock.Entry) []lock.Entry {
@@ -138,33 +184,33 @@ func revoke(ctx context.Context, out io.Writer, l lock.Locker, name string, hold
 	return awaitRelease(ctx, out, l, name, told)
 }
 
-// awaitRelease waits until none of the holders has the lock.
+// awaitRelease waits until none of the holders has the lock, but not much past its expiry. No
+// shorter timeout suits a ticket, since the process that uses it may have any TTL.
 func awaitRelease(ctx context.Context, out io.Writer, l lock.Locker, name string, holders []lock.Entry) (int, error) {
 	timeout, who, ticketed := lock.DefaultTTL+5*time.Second, ownersOf(holders), holders[0].Detachable
-	revoked := "revoked from " + who
-	if ticketed { // its owner has probably exited, and nobody needs the time that is left
-		revoked, who = revoked+", whose ticket is now stale", "a process that uses its ticket"
-	} else {
-		for _, h := range holders {
-			timeout = max(timeout, h.Left+5*time.Second)
-		}
+	latest, _ := inspect(ctx, l, name) // they may have renewed since they were shown; pollRelease reports errors
+	for _, h := range append(among(latest, holders), holders...) {
+		timeout = max(timeout, h.Left+5*time.Second)
 	}
 	r := newReporter(false, false)
-	report := r.announce
+	revoked, report := "revoked from "+who, r.announce
 	if ticketed { // usually Break has freed it
-		report = r.await
+		revoked, report = revoked+", whose ticket is now stale", r.await
 	}
 	endWait := report("the release of "+plainText(name), func(_ context.Context, waited time.Duration) waitReason {
+		if ticketed {
+			return waitReason{text: "the process that uses its ticket must stop, or its TTL must pass"}
+		}
 		return waitReason{text: fmt.Sprintf("%s has up to %s to stop", who, short(timeout-waited))}
 	})
 	all, gone, err := pollRelease(ctx, l, name, holders, time.Now().Add(timeout))
 	endWait()
 	switch {
+	case !gone && ticketed:
+		fmt.Fprintf(out, "%s is revoked, but may stay held until it expires: repeat break to free it\n", plainText(name))
+		return exitHeld, err
 	case err != nil:
 		return 0, err
-	case !gone && ticketed:
-		fmt.Fprintf(out, "%s still holds the revoked lock: kill that process, then repeat break\n", who)
-		return exitHeld, nil
 	case !gone:
 		fmt.Fprintf(out, "%s still holds the revoked lock: kill that process\n", ownersOf(among(all, holders)))
 		return exitHeld, nil
@@ -177,20 +223,24 @@ func awaitRelease(ctx context.Context, out io.Writer, l lock.Locker, name string
 
 // pollRelease returns the lock's entries once the holders are gone, or at the deadline.
 func pollRelease(ctx context.Context, l lock.Locker, name string, holders []lock.Entry, deadline time.Time) (all []lock.Entry, gone bool, err error) {
+	pause, answered := 100*time.Millisecond, time.Now()
 	for {
-		if all, err = inspect(ctx, l, name); err != nil {
+		all, err = inspect(ctx, l, name)
+		left := among(all, holders)
+		if err == nil && len(left) == 0 {
+			return all, true, nil
+		}
+		if err == nil && left[0].Detachable { // l tries to free it too, but would not report a failure
+			pause, err = 500*time.Millisecond, lock.Break(ctx, l, left[0])
+		}
+		switch {
+		case err == nil || errors.Is(err, lock.ErrReleased):
+			answered, err = time.Now(), nil
+		case !errors.Is(err, lock.ErrUnavailable) || time.Since(answered) > breakOutageTimeout:
 			return nil, false, err
 		}
-		left := among(all, holders)
-		if len(left) == 0 || time.Now().After(deadline) {
-			return all, len(left) == 0, nil
-		}
-		pause := 100 * time.Millisecond
-		if left[0].Detachable { // if the ticket's user has died, only another Break frees the lock
-			if err := lock.Break(ctx, l, left[0]); err != nil && !errors.Is(err, lock.ErrReleased) {
-				return nil, false, err
-			}
-			pause *= 5
+		if time.Now().After(deadline) {
+			return all, false, err
 		}
 		select {
 		case <-ctx.Done():

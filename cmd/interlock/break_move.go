@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,7 @@ type storeHolders struct {
 
 // breakBoth is breakLock during a move. pair shows a holder once, but what MinHold keeps after the
 // holder's end must be revoked on each store.
-func (o *inspectFlags) breakBoth(ctx context.Context, cmd *cobra.Command, pair lock.Locker, name string, yes bool) (int, error) {
+func (o *breakOptions) breakBoth(ctx context.Context, cmd *cobra.Command, pair lock.Locker, name string) (int, error) {
 	var each []storeHolders
 	for _, url := range []string{o.url, o.second} {
 		l, err := openStore(ctx, url, noWarnings)
@@ -32,19 +33,19 @@ func (o *inspectFlags) breakBoth(ctx context.Context, cmd *cobra.Command, pair l
 		if err != nil {
 			return 0, err
 		}
-		if isHeld(all) {
-			each = append(each, storeHolders{l, holdersIn(all)})
-		}
+		each = append(each, storeHolders{l, holdersIn(all)})
 	}
-	if shown, err := o.confirm(ctx, cmd, pair, name, yes); len(shown) == 0 {
-		return exitFree, err
+	shown, code, err := o.confirm(ctx, cmd, pair, name)
+	if len(shown) == 0 {
+		return code, err
 	}
+	each = onlyShown(each, shown)
 	out := cmd.ErrOrStderr()
 	if len(each) == 0 {
 		fmt.Fprintln(out, "nothing to revoke")
 		return exitHeld, nil
 	}
-	code, err := revoke(ctx, out, each[0].Locker, name, each[0].holders)
+	code, err = revoke(ctx, out, each[0].Locker, name, each[0].holders)
 	if len(each) == 1 {
 		return code, err
 	}
@@ -57,6 +58,18 @@ func (o *inspectFlags) breakBoth(ctx context.Context, cmd *cobra.Command, pair l
 		return 0, err
 	}
 	return other.revokeRest(ctx, out, name, code)
+}
+
+// onlyShown leaves out the holders that the user has not chosen, and the stores that have no
+// others. A process that waits on one store may be such a holder on the other.
+func onlyShown(each []storeHolders, shown []lock.Entry) []storeHolders {
+	for i := range each {
+		each[i].holders = slices.DeleteFunc(each[i].holders, func(h lock.Entry) bool {
+			// The two locks of one holder have different IDs.
+			return !slices.ContainsFunc(shown, func(e lock.Entry) bool { return e.Owner == h.Owner && e.Detachable == h.Detachable })
+		})
+	}
+	return slices.DeleteFunc(each, func(s storeHolders) bool { return len(s.holders) == 0 })
 }
 
 // revokeRest revokes what is left on s, after the other store's revocation ended with code.

@@ -128,11 +128,11 @@ func TestBreakOfSlots(t *testing.T) {
 	cmd, out := new(cobra.Command), new(strings.Builder)
 	cmd.SetOut(out)
 	cmd.SetErr(out)
-	if code, err := new(inspectFlags).breakLock(t.Context(), cmd, l, "n", true); code != 0 || err != nil || had[1].Err() == nil || had[2].Err() == nil {
+	if code, err := (&breakOptions{yes: true}).breakLock(t.Context(), cmd, l, "n"); code != 0 || err != nil || had[1].Err() == nil || had[2].Err() == nil {
 		t.Errorf("exit code %d, %v; the holders: %v, %v\n%s", code, err, had[1].Err(), had[2].Err(), out)
 	}
 	s.gone = all
-	if code, err := new(inspectFlags).breakLock(t.Context(), cmd, l, "n", true); code != exitFree || err != nil {
+	if code, err := (&breakOptions{yes: true}).breakLock(t.Context(), cmd, l, "n"); code != exitFree || err != nil {
 		t.Errorf("all holders have released it meanwhile: exit code %d, %v", code, err)
 	}
 }
