@@ -92,7 +92,7 @@ func (h *Handle) activate(p proof, now driver.Instant) error {
 	}
 	h.began, h.asked = now, now // not when it was sent: the store may have started the TTL only when it answered
 	h.trust = p.until
-	if h.maxHold > 0 {
+	if h.maxHold > 0 && !h.deferMaxHold {
 		h.limit = now.Add(h.maxHold)
 	}
 	h.renewAt = h.nextRenewal(p, true)

@@ -37,6 +37,7 @@ type settings struct {
 	maxHold, minHold time.Duration
 	maxWait          time.Duration
 	noRenew, fenced  bool
+	deferMaxHold     bool // until StartMaxHold
 	publish          bool // see driver.Claim
 	owner            string
 	others           int // see driver.Claim

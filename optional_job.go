@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/interlock-go/lock/driver"
 )
 
 // Scheduled jobs reach these methods through internal/engine/optional, which describes them.
@@ -20,6 +22,22 @@ func (option) NoMinHold() Option {
 func (option) SkipMinHold(hs Handles) {
 	for _, h := range hs {
 		h.unused.Store(true)
+	}
+}
+
+func (option) DeferMaxHold() Option {
+	return option(func(s *settings) error { s.deferMaxHold = true; return nil })
+}
+
+func (option) StartMaxHold(hs Handles) {
+	now := driver.Now()
+	for _, h := range hs {
+		h.mu.Lock()
+		if h.maxHold > 0 {
+			h.limit = now.Add(h.maxHold)
+			h.plan(now)
+		}
+		h.mu.Unlock()
 	}
 }
 

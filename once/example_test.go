@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"sync"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -31,4 +32,32 @@ func ExampleDo() {
 	// web-1 builds the report of 2026-11-02
 	// web-1 error: <nil>
 	// web-2 error: <nil>
+}
+
+// Two backups are due at the same time. Each has its own record, and they run one after the other.
+func ExampleLock() {
+	ctx := context.Background()
+	locker, err := lock.Open(ctx, "memory://backups")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close()
+
+	midnight := time.Now().Truncate(24 * time.Hour)
+	var jobs sync.WaitGroup
+	for name, period := range map[string]time.Duration{"hourly-backup": time.Hour, "full-backup": 24 * time.Hour} {
+		jobs.Go(func() {
+			err := once.Do(ctx, locker, name, midnight, func(context.Context, once.Run) error {
+				fmt.Println(name, "has the database to itself")
+				return nil
+			}, once.Every(period), once.Lock("db"), lock.MaxWait(period))
+			if err != nil {
+				fmt.Println(name, "failed:", err)
+			}
+		})
+	}
+	jobs.Wait()
+	// Unordered output:
+	// hourly-backup has the database to itself
+	// full-backup has the database to itself
 }

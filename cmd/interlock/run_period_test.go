@@ -66,7 +66,7 @@ func TestRunOncePer_RecordInTheFuture(t *testing.T) {
 	for _, c := range []struct {
 		ahead time.Duration
 		warns bool
-	}{{24 * time.Hour, false}, {72 * time.Hour, true}} {
+	}{{time.Minute, false}, {24*time.Hour + 10*time.Minute, true}, {72 * time.Hour, true}} {
 		at := time.Now().Add(c.ahead).Truncate(24 * time.Hour)
 		if err := once.Do(expect.Context(t), l, "n", at, func(context.Context, once.Run) error { return nil }); err != nil {
 			t.Fatal(err)

@@ -50,7 +50,11 @@ func TestStatus_LifeOfRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	recordSuccess(t, l, "my job", time.Now())
+	hour := time.Now().Truncate(time.Hour)
+	recordSuccess(t, l, "my job", hour.Add(-time.Minute))
+	check(monitor+" --json", exitOverdue, `"job":"foreign"`)
+	check(monitor, exitOverdue, "not a time of this schedule")
+	recordSuccess(t, l, "my job", hour)
 	check(monitor+" --json", 0, `"job":"ok"`)
 
 	recordSuccess(t, l, "my job", utcTime(t, "2200-01-01 00:00"))

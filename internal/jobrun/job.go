@@ -126,6 +126,7 @@ func (a *Attempt) decide(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
+	optional.StartMaxHold(held) // the wait for one lock must not use up the time of another
 	err = a.decideLocked(ctx, held)
 	if a.Held == nil {
 		optional.SkipMinHold(held)

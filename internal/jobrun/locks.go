@@ -85,7 +85,8 @@ func (a *Attempt) acquire(ctx context.Context) (lock.Handles, error) {
 func (a *Attempt) take(ctx context.Context, names []string) (lock.Handles, error) {
 	// The Locker's defaults may be meant for other call sites: the record replaces MinHold, and a
 	// job's locks are exclusive.
-	opts := slices.Concat([]lock.Option{optional.NoMinHold()}, a.job.Options, []lock.Option{lock.Slots(1), optional.TokenIfAny()})
+	opts := slices.Concat([]lock.Option{optional.NoMinHold()}, a.job.Options,
+		[]lock.Option{lock.Slots(1), optional.TokenIfAny(), optional.DeferMaxHold()})
 	if !a.job.Wait {
 		trying, stop := context.WithCancel(ctx)
 		defer stop()

@@ -28,7 +28,7 @@ func (s Schedule) Latest(t time.Time) time.Time {
 		return true
 	}
 	to, span := t.UnixMilli(), int64(1<<12)
-	for ; !hasOneAfter(to - span); span <<= 4 {
+	for ; !hasOneAfter(to - span); span *= 2 {
 		if span >= maxSearch {
 			return time.Time{}
 		}

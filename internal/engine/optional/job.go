@@ -13,6 +13,8 @@ var jobs = lock.NoRenew().(interface {
 	Invalid(why string) lock.Option
 	NoMinHold() lock.Option
 	SkipMinHold(hs lock.Handles)
+	DeferMaxHold() lock.Option
+	StartMaxHold(hs lock.Handles)
 	MaxWaitOf(opts []lock.Option) time.Duration
 	LoggerOf(l lock.Locker) *slog.Logger
 	Hold(ctx context.Context, h *lock.Handle, fn func(context.Context, *lock.Handle) error) error
@@ -29,6 +31,12 @@ func NoMinHold() lock.Option { return jobs.NoMinHold() }
 
 // SkipMinHold makes Release free locks at once, since no work ran under them.
 func SkipMinHold(hs lock.Handles) { jobs.SkipMinHold(hs) }
+
+// DeferMaxHold returns the Option with which [lock.MaxHold] counts from StartMaxHold.
+func DeferMaxHold() lock.Option { return jobs.DeferMaxHold() }
+
+// StartMaxHold starts the time of [lock.MaxHold].
+func StartMaxHold(hs lock.Handles) { jobs.StartMaxHold(hs) }
 
 // MaxWaitOf returns the [lock.MaxWait] in opts, or 0.
 func MaxWaitOf(opts []lock.Option) time.Duration { return jobs.MaxWaitOf(opts) }
