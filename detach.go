@@ -44,6 +44,9 @@ var errDetached = fmt.Errorf("%w: detached from this Handle", ErrReleased)
 // ErrReleased, and Release does nothing. Detach retries while the store is unavailable, until
 // ctx ends or Deadline has passed. If it fails, a lock that was acquired is released, and one
 // that was resumed stays until its earlier expiry at least.
+//
+// Call Detach when the work has stopped, even after a loss. It then returns ErrLost, and frees a
+// lock that [Break] has revoked.
 func (h *Handle) Detach(ctx context.Context, d time.Duration) (ticket string, err error) {
 	if h == nil || h.l == nil {
 		return "", ErrReleased
@@ -67,6 +70,9 @@ func (h *Handle) detach(ctx context.Context, d time.Duration) error {
 	ctx, cancel := outlastDetach(ctx)
 	defer cancel()
 	r, a, err := h.beginDetach()
+	if errors.Is(err, ErrLost) {
+		_ = h.Release(ctx) // the work is over; after a loss this frees a resumed lock only if it was revoked
+	}
 	if err != nil {
 		return err
 	}

@@ -138,6 +138,13 @@ func TestResume_OnlyReleaseFreesTheLock(t *testing.T) {
 			conn.prefix.Store(nil)
 			p.want("Release", h.Release(p.t.Context()), lock.ErrLost)
 		},
+		"Detach after a loss": func(p *pipeline, _ lock.Locker, conn *partitioned, h *lock.Handle) {
+			conn.prefix.Store(new(""))
+			time.Sleep(lock.DefaultTTL)
+			conn.prefix.Store(nil)
+			_, err := h.Detach(p.t.Context(), time.Hour)
+			p.want("Detach", err, lock.ErrLost)
+		},
 		"the loss of the resume lock": func(p *pipeline, _ lock.Locker, conn *partitioned, h *lock.Handle) {
 			ctx := h.Context()
 			conn.prefix.Store(new("interlock-resume:"))

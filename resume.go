@@ -23,8 +23,11 @@ const resumeLockPrefix = "interlock-resume:"
 
 // Resume returns a Handle of the lock for which [Handle.Detach] returned the ticket, in this
 // process or another. It has the same fencing token, and is renewed like any other, but the
-// lock's expiry is never brought forward. Only Release frees the lock: after Close, a loss or
+// lock's expiry is never brought forward. Only Release and Break free the lock: after Close or
 // the end of the process it stays until it expires, and the ticket can be used again.
+//
+// The same holds if the Handle is lost because the store was unavailable for its TTL. The work
+// must stop however much time the lock has left, since another process may now use the ticket.
 //
 // One Handle of a ticket is held at a time. While there is another, Resume returns ErrHeld, or
 // waits if [MaxWait] is set. A process that dies blocks the ticket for its TTL. Since the token

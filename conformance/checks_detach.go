@@ -57,7 +57,7 @@ var detachChecks = []Check{
 	},
 	{
 		Name: "detach-break", needs: []string{needUnwrap, needInspect, needBreak}, not: onlyDetach,
-		Rule: "Inspect and List show a detached lock once, with its time left. Break frees it at once, but waits for a process that works under its ticket.",
+		Rule: "Inspect and List show a detached lock once, with its time left. Break frees it at once, or when a process that works under its ticket calls Release or Detach.",
 		run:  detachBreak,
 	},
 	{
@@ -190,7 +190,7 @@ func detachRacesRenewals(_ context.Context, t *T) error {
 	})
 }
 
-func detachCutOffResumer(_ context.Context, t *T) error {
+func detachCutOffResumer(ctx context.Context, t *T) error {
 	b, ttl := t.open(), t.ttl(2*time.Second)
 	// intact checks that the lock has lasted, and releases it.
 	intact := func(lease detached, why string) {
@@ -216,6 +216,8 @@ func detachCutOffResumer(_ context.Context, t *T) error {
 		t.wantLost(t.lossOf(h, soon, "the Context of a Handle that was cut off to end"), lease.name)
 		b.detach(next, ttl)
 		p.SetMode(faultproxy.Pass)
+		_, err := h.Detach(ctx, ttl)
+		t.wantIs("Detach of a resumed lock after its loss", err, lock.ErrLost)
 		t.wantIs("Release of a resumed lock after its loss", a.release(h), lock.ErrLost)
 		_ = a.Close() // it may report the connection that was cut
 		intact(lease, "only a Handle that had lost it was released")
@@ -371,6 +373,14 @@ func detachBreak(ctx context.Context, t *T) error {
 	t.wantIs("Extend of a resumed lock after Break", a.extend(h, h.TTL()), lock.ErrLost)
 	t.wantIs("Release of a resumed lock after Break", a.release(h), lock.ErrLost)
 	b.mustBeFree(busy.name, 2*soon, "it was broken, and the Handle that had resumed it was released")
+
+	step := a.takeDetached()
+	h = a.resume(step)
+	t.must(markTimeout(lock.Break(ctx, b.Locker, shown(step))))
+	t.wantIs("Extend of a resumed lock after Break", a.extend(h, h.TTL()), lock.ErrLost)
+	_, err = h.Detach(ctx, h.TTL())
+	t.wantIs("Detach of a resumed lock after Break", err, lock.ErrLost)
+	b.mustBeFree(step.name, 2*soon, "it was broken, and the Handle that had resumed it was detached")
 	return nil
 }
 
