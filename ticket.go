@@ -81,10 +81,13 @@ func parseTicket(text string) (*ticket, error) {
 	return t, nil
 }
 
-// IsTicket reports whether Resume can read text. The command reaches it through internal/engine/optional.
-func (option) IsTicket(text string) bool {
-	_, err := parseTicket(trimTicket(text))
-	return err == nil
+// TicketName returns the name of a ticket's lock. The command reaches it through internal/engine/optional.
+func (option) TicketName(text string) (name string, ok bool) {
+	t, err := parseTicket(trimTicket(text))
+	if err != nil {
+		return "", false
+	}
+	return t.name, true
 }
 
 // checkStore refuses a ticket that another kind of store made, or one with other settings.

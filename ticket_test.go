@@ -24,6 +24,14 @@ func TestTicket_Format1(t *testing.T) {
 	}
 }
 
+func TestTicketName_AnyText_OnlyATicketHasOne(t *testing.T) {
+	for text, want := range map[string]string{storedTicket + "\n": "deploy", storedTicket[:60]: "", "ilk1_deploy": "", "": ""} {
+		if name, ok := option(nil).TicketName(text); name != want || ok != (want != "") {
+			t.Errorf("%q gives %q, %v", text, name, ok)
+		}
+	}
+}
+
 func TestTicket_AnyNameIsOneShellWord(t *testing.T) {
 	word, random := regexp.MustCompile(`^[a-z][\w-]*$`), rand.NewChaCha8([32]byte{39})
 	for _, size := range []int{1, 2, 3, 100, MaxNameLen} {

@@ -4,9 +4,9 @@ import "github.com/interlock-go/lock"
 
 // tickets has the functions of package lock for tickets. See unexported.
 var tickets = lock.NoRenew().(interface {
-	IsTicket(text string) bool
+	TicketName(text string) (name string, ok bool)
 })
 
-// IsTicket reports whether [lock.Resume] can read s. A ticket has a checksum, so a name that only
-// begins like one is none.
-func IsTicket(s string) bool { return tickets.IsTicket(s) }
+// TicketName returns the name of the lock of the ticket s, and false if [lock.Resume] cannot read s.
+// A ticket has a checksum, so a name that only begins like one is none.
+func TicketName(s string) (name string, ok bool) { return tickets.TicketName(s) }
