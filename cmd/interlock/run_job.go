@@ -101,7 +101,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 		return exitOS
 	}
 	if end.atOnce { // do not wait for a store that may be away
-		r.fail("lost", r.withLastError(o.lossText(h.Name(), j.locks.Err(), end)))
+		r.fail("lost", r.withLastError(o.lossText(h.Name(), j.locks.Err(), end))+o.ticketAdvice(j.locks.Err(), end))
 		return exitLost
 	}
 	code := o.finish(r, s, locker, h, end, passOn)
@@ -183,7 +183,7 @@ func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lo
 		r.fail("unavailable", text)
 		code = exitUnavailable
 	case lost, end.told:
-		r.fail("lost", r.withLastError(o.lossText(h.Name(), err, end)))
+		r.fail("lost", r.withLastError(o.lossText(h.Name(), err, end))+o.ticketAdvice(err, end))
 	case err != nil:
 		r.warn("release", err.Error())
 	}

@@ -21,7 +21,7 @@ func (o *lockOptions) resume(ctx context.Context, r *reporter, l lock.Locker, ti
 		h, err = lock.Resume(ctx, l, ticket, opts...)
 		return err
 	})
-	if errors.Is(err, lock.ErrLost) && !errors.Is(err, lock.ErrUnavailable) {
+	if isStale(err) {
 		err = fmt.Errorf("the ticket is stale, since its lock has expired or was released or broken: %w", err)
 	}
 	return h, err

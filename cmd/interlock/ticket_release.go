@@ -61,12 +61,18 @@ func (o *ticketOptions) resumeFlags(cmd *cobra.Command) {
 }
 
 func (o *ticketOptions) releaseTicket(ctx context.Context, r *reporter, l lock.Locker, ticket string) error {
-	h, err := o.resume(ctx, r, l, ticket)
-	if err != nil {
+	var name string
+	var cutOff bool
+	err := o.useTicket(ctx, r, l, ticket, func(h *lock.Handle) error {
+		err := o.retry(ctx, r, "the release of "+plainText(h.Name()), func() error { return h.Release(ctx) })
+		name, cutOff = h.Name(), lostContact(err)
 		return err
+	})
+	if cutOff && isStale(err) { // the unanswered release may be what ended the lock
+		err = nil
 	}
-	if err = o.retry(ctx, r, "the release of "+plainText(h.Name()), func() error { return h.Release(ctx) }); err == nil {
-		r.note("released", "name", h.Name())
+	if err == nil {
+		r.note("released", "name", name)
 	}
 	return err
 }
@@ -76,12 +82,11 @@ func (o *ticketOptions) extendTicket(ctx context.Context, r *reporter, l lock.Lo
 	if err != nil {
 		return err
 	}
-	h, err := o.resume(ctx, r, l, ticket, opts...)
-	if err != nil {
+	return o.useTicket(ctx, r, l, ticket, func(h *lock.Handle) error {
+		_, err := o.detach(ctx, r, h)
+		if err == nil {
+			r.note("extended", "name", h.Name(), "for", o.lasts.String())
+		}
 		return err
-	}
-	if _, err = o.detach(ctx, r, h); err == nil {
-		r.note("extended", "name", h.Name(), "for", o.lasts.String())
-	}
-	return err
+	}, opts...)
 }

@@ -20,7 +20,7 @@ func TestTicket_Mistakes(t *testing.T) {
 	t.Parallel()
 	for args, says := range map[string]string{
 		`acquire n`:                              "--for must say",
-		`acquire --for=-1s n`:                    "--for must say",
+		`acquire --for=-1s n`:                    "negative",
 		`acquire --for=60 n`:                     "unit",
 		`acquire --for=1ms n`:                    "minimum",
 		`acquire --for=99d n`:                    "maximum",
