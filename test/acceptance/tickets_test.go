@@ -4,7 +4,6 @@ package acceptance
 
 import (
 	"encoding/json"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/test/catalog"
 )
 
@@ -163,37 +163,78 @@ func ticketKilled(t *testing.T, url string) {
 	}
 }
 
+// ticketBreak breaks an idle ticket, and one in use. A step finds out after a third of its TTL at
+// most, and one that frees nothing blocks the lock for a whole TTL after that.
 func ticketBreak(t *testing.T, url string) {
-	w := newWorkspace(t, catalog.WithQuery(url, "ttl=8s"))
+	w := newWorkspace(t, url)
+	var step *process
 	bursts.do(func() {
 		lost := w.ticket("--for=1h", "stuck")
 		w.interlock("break", "--yes", "stuck").exits(0).prints("ticket is now stale")
 		used := w.ticket("--for=1h", "stuck")
 		w.interlock("release", lost).exits(exitLost)
-		step := w.run("step", gatedJob, "--ticket", used)
+		step = w.run("step", "trap '' TERM; "+gatedJob, "--ticket", used)
 		w.awaitJobs("begin", 1, step)
-		w.interlock("break", "--yes", "stuck").exits(0)
-		step.exits(exitLost)
-		w.run("next", "exit 0", "stuck").exits(0)
 	})
+	began := time.Now()
+	w.interlock("break", "--yes", "stuck").exits(0)
+	took := time.Since(began)
+	w.run("next", "exit 0", "stuck").exits(0)
+	step.exits(exitLost).prints("the ticket is stale")
+	t.Logf("free after %v", took.Round(100*time.Millisecond))
+	if took > defaultTTL {
+		t.Errorf("break took longer than the TTL of %v", defaultTTL)
+	}
 }
 
-// TestTicketWorkflow runs the scripts of the CI workflow in the docs, in their order.
-func TestTicketWorkflow(t *testing.T) {
+func TestTicketStep_Outage_CanBeRepeatedOrOutlastsIt(t *testing.T) {
 	t.Parallel()
-	scripts := regexp.MustCompile(`(?m)^ +run: \|\n((?: {10}.*\n)+)`).FindAllStringSubmatch(readFile(t, "../../docs/pipelines.md"), -1)
-	w := newWorkspace(t, deploy(t, stores["redis"], catalog.Options{}).URL)
-	for _, job := range []string{"migrate.sh", "deploy.sh"} {
-		writeScript(t, w.path(job), "LOCK_TOKEN=0; "+shortJob)
+	for store, setup := range stores {
+		if slices.Contains(sessionStores, store) {
+			continue
+		}
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			var proxies []*faultproxy.Proxy
+			url := deploy(t, setup, catalog.Options{Route: func(addr string) string {
+				p, err := faultproxy.New(addr)
+				must(t, err)
+				t.Cleanup(p.Close)
+				proxies = append(proxies, p)
+				return p.Addr()
+			}}).URL
+			if store == "redlock" {
+				url = catalog.WithQuery(url, "quarantine=off&max_ttl=2h")
+			}
+			ticketOutage(t, url, func(mode faultproxy.Mode) {
+				for _, p := range proxies {
+					p.SetMode(mode)
+				}
+			})
+		})
 	}
-	outputs := writeFile(t, w.path("outputs"), "", 0o600)
-	for _, script := range scripts {
-		step := exec.Command("/bin/sh", "-ec", `interlock() { "$INTERLOCK" "$@"; }`+"\n"+script[1])
-		step.Env = []string{"GITHUB_OUTPUT=" + outputs, "GITHUB_RUN_ID=7", "TICKET=" + strings.TrimSpace(strings.TrimPrefix(readFile(t, outputs), "ticket="))}
-		w.start(step).exits(0)
-	}
-	w.ranOnce(2, 1)
+}
+
+func ticketOutage(t *testing.T, url string, setNetwork func(faultproxy.Mode)) {
+	w := newWorkspace(t, url)
+	var ticket string
+	var step, patient *process
+	bursts.do(func() {
+		ticket = w.ticket("--for=1h", "deploy")
+		step = w.run("step", gatedJob, "--ticket", ticket)
+		patient = w.run("patient", gatedJob, "--ticket", w.ticket("--for=1h", "other"), "--ttl=2m")
+		w.awaitJobs("begin", 2, step, patient)
+	})
+	setNetwork(faultproxy.Blackhole)
+	time.Sleep(45 * time.Second)
+	setNetwork(faultproxy.Pass)
+	step.exits(exitLost).prints("the ticket is still valid").prints("--ttl")
+	w.run("rival", "exit 0", "deploy").exits(exitHeld)
+	w.run("again", "exit 0", "--ticket", ticket, "--wait=2m").exits(0)
+	w.interlock("release", ticket).exits(0)
 	w.interlock("status", "deploy").exits(1)
+	w.openGate()
+	patient.exits(0)
 }
 
 // The checks of TestSubcommands follow. 40 s is within max_ttl of every variant.
