@@ -4,8 +4,8 @@ package main
 
 import (
 	"encoding/json"
-	"math"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,15 +69,22 @@ func TestTellLost_SecondLoss_GivesNoMoreTime(t *testing.T) {
 	}
 }
 
-func TestLockerMaxHold_WaitForFurtherLock_DoesNotCount(t *testing.T) {
-	for wait, least := range map[waitFlag]time.Duration{
-		{d: time.Hour}:     time.Hour + time.Minute + maxKillGrace,
-		{d: math.MaxInt64}: math.MaxInt64,
-		{forever: true}:    math.MaxInt64,
-	} {
-		o := runOptions{lockOptions: lockOptions{wait: wait}, maxHold: time.Minute, locks: []string{"db"}}
-		if got := o.lockerMaxHold(); got < least {
-			t.Errorf("%+v: %v, want at least %v", wait, got, least)
-		}
+func TestMaxHold_WaitForSecondLock_DoesNotCount_Long(t *testing.T) {
+	t.Parallel()
+	url := fileURL(t)
+	l := rival(t, url)
+	h := take(t, l, "z")
+	p := start(t, url, daily(firstDay, "cat", "--lock=z", "--wait=5m", "--max-hold=5s")...)
+	poll(t, "the job has its own lock", func() bool {
+		all, _ := lock.Inspect(t.Context(), l, "n")
+		return isHeld(all)
+	})
+	time.Sleep(2 * maxKillGrace) // what the Locker allows beyond --max-hold
+	if err := release(h); err != nil {
+		t.Fatal(err)
+	}
+	p.mustEnd(exitLost)
+	if !strings.Contains(p.errors(), "exceeded --max-hold 5s") {
+		t.Errorf("standard error: %s", p.errors())
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -38,6 +40,23 @@ func TestPeriodEnding_SuccessLeavesDaemon_WarnsDespiteQuiet(t *testing.T) {
 	exits(0)(r)
 	r.endsWith(0, true)
 	oneHumanLine(t, r.read("stderr"), fmt.Sprintf(" %d (", r.left.inner), `without lock "n"`)
+}
+
+func TestPeriodEnding_RecordFails_WarnsOfOverlap(t *testing.T) {
+	t.Parallel()
+	proxy, err := faultproxy.New(testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := startEnding(t, stubbornDaemon, noTerminal, "--url=redis://"+proxy.Addr(), "--once-per=1d", "--lock=db", "--ttl=10m")
+	proxy.Close()
+	exits(0)(r)
+	r.says("waiting for the record of n")
+	r.signal(syscall.SIGTERM)
+	if code := r.wait(); code != exitUnavailable || !r.left.runs() || strings.Count(r.read("stderr"), "was not recorded") != 1 {
+		t.Errorf("exit code %d, daemon runs: %v", code, r.left.runs())
+	}
+	r.says("to end them: kill", "the next attempt may overlap them")
 }
 
 func TestPeriodEnding_ExitZeroAfterSignal_EndsWorkerAndWarns(t *testing.T) {

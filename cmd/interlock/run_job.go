@@ -129,23 +129,12 @@ func (o *runOptions) options(renewed chan<- struct{}) []lock.SetupOption {
 		opts = append(opts, lock.MinHold(o.minHold))
 	}
 	if o.maxHold > 0 {
-		opts = append(opts, lock.MaxHold(o.lockerMaxHold()))
+		// The job enforces the limit, and needs the lock while COMMAND shuts down. The
+		// Locker's limit matters only for a COMMAND that cannot be killed.
+		const shutdown = 2 * maxKillGrace
+		opts = append(opts, lock.MaxHold(min(o.maxHold, math.MaxInt64-shutdown)+shutdown))
 	}
 	return opts
-}
-
-// lockerMaxHold returns the Locker's limit, which matters only for a COMMAND that cannot be
-// killed. The job enforces --max-hold, and needs its locks while COMMAND shuts down.
-func (o *runOptions) lockerMaxHold() time.Duration {
-	sum := func(a, b time.Duration) time.Duration { return min(a, math.MaxInt64-b) + b }
-	limit := sum(o.maxHold, 2*maxKillGrace)
-	switch {
-	case len(o.locks) == 0:
-		return limit
-	case o.wait.forever:
-		return math.MaxInt64
-	}
-	return sum(limit, sum(o.wait.d, attemptTimeout)) // one lock is held during the wait for the next
 }
 
 // finish gives the lock back and returns the exit code.
