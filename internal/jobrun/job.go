@@ -137,8 +137,10 @@ func (a *Attempt) decide(ctx context.Context) error {
 
 // decideLocked is the part of decide that needs the job's own lock.
 func (a *Attempt) decideLocked(ctx context.Context, held lock.Handles) error {
-	ctx, cancelJoin := held.Join(ctx)
-	defer cancelJoin()
+	ctx, cancelAll := held.Join(ctx)
+	defer cancelAll()
+	ctx, cancelOwn := held[0].Join(ctx) // a store rules out a stale read only if lock.FromContext finds this lock
+	defer cancelOwn()
 	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
 	var found record
