@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/base/boolean"
+	"github.com/interlock-go/lock/internal/base/duration"
 )
 
 // param is one parameter of a URL.
@@ -146,19 +147,19 @@ func (u *URL) Secret(name string) string {
 	return p.value
 }
 
-// Duration returns a parameter such as 30s, 1m30s or 250ms, or def if the URL does not have
+// Duration returns a parameter such as 250ms, 1m30s or 2d, or def if the URL does not have
 // it. A duration without a unit, or below zero, is a mistake.
 func (u *URL) Duration(name string, def time.Duration) time.Duration {
 	p := u.take(name)
 	if p == nil {
 		return def
 	}
-	d, err := time.ParseDuration(p.value)
+	d, ok := duration.Parse(p.value)
 	last := len(p.value) - 1
 	switch {
 	case last >= 0 && '0' <= p.value[last] && p.value[last] <= '9':
 		u.Mistake("parameter %q: a duration needs a unit (as in %s=30s or %s=250ms)", name, name, name)
-	case err != nil:
+	case !ok:
 		u.Mistake("parameter %q is not a duration (as in %s=30s, %s=250ms or %s=1m30s)", name, name, name, name)
 	case d < 0:
 		u.Mistake("parameter %q is negative", name)

@@ -17,7 +17,7 @@ func mustParse(t *testing.T, s string) *URL {
 }
 
 func TestURLParameters(t *testing.T) {
-	u := mustParse(t, "x://h?s=a+b%2Bc%20d&empty=&d=1m30s&zero=0s&n=-3&b=True&nob=0&c=TWO&k=%26")
+	u := mustParse(t, "x://h?s=a+b%2Bc%20d&empty=&d=1m30s&days=1.5d&zero=0s&n=-3&b=True&nob=0&c=TWO&k=%26")
 	for _, c := range []struct {
 		what      string
 		got, want any
@@ -26,6 +26,7 @@ func TestURLParameters(t *testing.T) {
 		{"Str of an empty one", u.Str("empty", "def"), ""},
 		{"Str without", u.Str("absent", "def"), "def"},
 		{"Duration", u.Duration("d", 0), 90 * time.Second},
+		{"Duration in days", u.Duration("days", 0), 36 * time.Hour},
 		{"Duration of 0s", u.Duration("zero", time.Second), time.Duration(0)},
 		{"Duration without", u.Duration("absent", time.Hour), time.Hour},
 		{"Int", u.Int("n", 7, -3, 3), -3},
