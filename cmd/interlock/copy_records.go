@@ -71,12 +71,7 @@ func jobNames(cmd *cobra.Command, names []string) error {
 	if len(names) == 0 {
 		return misuse{cmd, errors.New("missing job name: stores cannot list their records")}
 	}
-	for i := range names {
-		if err := notURL(cmd, names[i:]); err != nil {
-			return err
-		}
-	}
-	return nil
+	return checkNames(cmd, names)
 }
 
 // copyAll goes on after a name has failed, and returns the exit code.

@@ -34,7 +34,7 @@ together, what each lacks compared with the other, and the token base. To see th
 it briefly takes the lock "interlock-doctor" on each store, which may create a table or
 prefix as any program's first lock would. Arguments are then the names of jobs, whose
 records must be on both stores. Doctor never copies them. Lines marked "-" do not affect
-the exit code.
+the exit code. If a job's name is a URL, pass the stores in --url and --second-url.
 
 Exit codes:
 
@@ -81,12 +81,16 @@ func newDoctor(code *int) *cobra.Command {
 func doctorArgs(cmd *cobra.Command, s *stores, flagURLs, args []string) (urls, jobs []string, err error) {
 	urls = flagURLs
 	moving := givenSecond(s.second) != ""
+	bothInFlags := len(flagURLs) == 1 && driver.TrimURL(s.second) != ""
 	for _, arg := range args {
-		if !moving || strings.Contains(arg, "://") || len(passwordsIn(arg)) > 0 {
-			urls = append(urls, arg)
-		} else {
+		if bothInFlags || moving && !strings.Contains(arg, "://") && len(passwordsIn(arg)) == 0 {
 			jobs = append(jobs, arg)
+		} else {
+			urls = append(urls, arg)
 		}
+	}
+	if err := checkNames(cmd, jobs); err != nil {
+		return nil, nil, err
 	}
 	asksForMove := driver.TrimURL(s.second) != "" || len(jobs) > 0
 	switch {

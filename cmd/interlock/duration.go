@@ -2,10 +2,12 @@ package main
 
 import (
 	"errors"
-	"math"
-	"strconv"
+	"fmt"
+	"regexp"
 	"strings"
 	"time"
+
+	"github.com/interlock-go/lock/internal/base/duration"
 )
 
 // durationFlag is the value of every flag that takes a duration. It is never negative.
@@ -21,10 +23,7 @@ func (f *durationFlag) String() string {
 }
 
 func (f *durationFlag) Set(s string) error {
-	d, err := parseDays(s)
-	if d < 0 {
-		return errors.New("the duration must be positive")
-	}
+	d, err := parseDuration(s)
 	*f = durationFlag(d)
 	return err
 }
@@ -36,13 +35,13 @@ type waitFlag struct {
 }
 
 func (w *waitFlag) Set(s string) error {
-	*w = waitFlag{set: true, forever: s == "forever"}
+	*w = waitFlag{set: true, forever: strings.EqualFold(strings.TrimSpace(s), "forever")}
 	if w.forever {
 		return nil
 	}
-	d, err := parseDays(s)
-	if err != nil || d < 0 {
-		return errors.New(`expected a duration such as 30s, or "forever"`)
+	d, err := parseDuration(s)
+	if err != nil {
+		return fmt.Errorf(`%w, or "forever"`, err)
 	}
 	w.d = d
 	return nil
@@ -60,20 +59,19 @@ func (w *waitFlag) String() string {
 
 func (w *waitFlag) Type() string { return "duration" }
 
-// parseDays is time.ParseDuration with leading whole days of 24 hours, as in 7d or 1d12h.
-func parseDays(s string) (time.Duration, error) {
-	count, rest, ok := strings.Cut(s, "d")
-	if !ok {
-		return time.ParseDuration(s)
+var bareNumber = regexp.MustCompile(`^\d*\.?\d+$`)
+
+// parseDuration reads the duration of any flag. It refuses a number alone, which means seconds
+// to flock, minutes to CI systems and milliseconds to other lock libraries.
+func parseDuration(s string) (time.Duration, error) {
+	s = strings.TrimSpace(s)
+	switch d, ok := duration.Parse(s); {
+	case ok && d >= 0:
+		return d, nil
+	case strings.HasPrefix(s, "-"):
+		return 0, errors.New("expected a duration that is not negative, such as 30s")
+	case bareNumber.MatchString(s):
+		return 0, fmt.Errorf("expected a duration with a unit, such as %[1]ss for seconds or %[1]sm for minutes", s)
 	}
-	days, err := strconv.ParseUint(count, 10, 16)
-	whole := time.Duration(days) * 24 * time.Hour
-	var part time.Duration
-	if err == nil && rest != "" {
-		part, err = time.ParseDuration(rest)
-	}
-	if err != nil || part < 0 || part > math.MaxInt64-whole {
-		return 0, errors.New("expected a duration such as 90m or 1d12h")
-	}
-	return whole + part, nil
+	return 0, errors.New("expected a duration in ms, s, m, h, d or w, such as 30s or 1d12h")
 }

@@ -28,7 +28,7 @@ func newList(code *int) *cobra.Command {
 		Short:   "List held locks, oldest first",
 		Long:    listLong,
 		Example: "  interlock list\n  interlock list -n 10 cron:",
-		Args:    cobra.MatchAll(cobra.MaximumNArgs(1), notURL),
+		Args:    cobra.MatchAll(cobra.MaximumNArgs(1), checkPrefix),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if most < 0 {
 				return misuse{cmd, fmt.Errorf("-n must not be negative, got %d", most)}
@@ -44,6 +44,9 @@ func newList(code *int) *cobra.Command {
 				slices.SortFunc(all, func(a, b lock.Entry) int {
 					return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
 				})
+				if len(all) == 0 && len(args) > 0 && isStoreURL(args[0]) && !cmd.Flags().Changed("url") {
+					newReporter(false, false).warn("prefix", "the argument was read as a prefix of names; to list another store, pass it in --url")
+				}
 				if len(all) == 0 && !o.json {
 					fmt.Fprintln(cmd.OutOrStdout(), "no locks held")
 					return 0, nil
@@ -64,4 +67,12 @@ func newList(code *int) *cobra.Command {
 	o.flags(cmd)
 	cmd.Flags().IntVarP(&most, "number", "n", 0, "maximum number of locks to show (default all)")
 	return cmd
+}
+
+// checkPrefix is checkNames for a PREFIX, which may be empty.
+func checkPrefix(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 || args[0] == "" {
+		return nil
+	}
+	return checkNames(cmd, args)
 }

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"strconv"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -41,17 +42,8 @@ const (
 func main() {
 	redis.SetLogger(silent{})
 	torture.Client()
-	root := &cobra.Command{
-		Use:           "interlock",
-		Short:         "Distributed locks on the store that you already run",
-		SilenceErrors: true,
-		SilenceUsage:  true,
-		Version:       version(),
-	}
 	code := 0
-	root.AddCommand(newRun(&code), newAcquire(&code), newExtend(&code), newRelease(&code), newStatus(&code), newList(&code), newWatch(&code), newBreak(&code), newForget(&code), newCopyRecords(&code), newDoctor(&code), newBench(&code), newTorture(&code), newMan())
-	addGuard(root, &code)
-	root.SetFlagErrorFunc(flagError)
+	root := newRoot(&code)
 	args := os.Args[1:]
 	if len(args) > 0 && (args[0] == "help" || strings.HasPrefix(args[0], cobra.ShellCompRequestCmd)) {
 		for i, arg := range args { // these commands print their errors themselves
@@ -66,11 +58,37 @@ func main() {
 	os.Exit(code)
 }
 
+// newRoot returns the command with its subcommands, which put their exit code in code.
+func newRoot(code *int) *cobra.Command {
+	root := &cobra.Command{
+		Use:           "interlock",
+		Short:         "Distributed locks on the store that you already run",
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		Version:       version(),
+	}
+	root.AddCommand(newRun(code), newAcquire(code), newExtend(code), newRelease(code), newStatus(code), newList(code), newWatch(code), newBreak(code), newForget(code), newCopyRecords(code), newDoctor(code), newBench(code), newTorture(code), newMan())
+	addGuard(root, code)
+	root.SetFlagErrorFunc(flagError)
+	return root
+}
+
 // flagError drops the cause if a URL was given to the wrong flag: parsers quote arbitrary
-// parts of their input.
+// parts of their input. It also replaces the text of package strconv.
 func flagError(cmd *cobra.Command, err error) error {
-	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && len(urlsIn(bad.GetValue())) > 0 {
-		err = fmt.Errorf("--%s takes a value of type %s, not a URL", bad.GetFlag().Name, bad.GetFlag().Value.Type())
+	bad, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if !ok {
+		return misuse{cmd, err}
+	}
+	switch flag := bad.GetFlag(); {
+	case len(urlsIn(bad.GetValue())) > 0:
+		err = fmt.Errorf("--%s takes a value of type %s, not a URL", flag.Name, flag.Value.Type())
+	case flag.Value.Type() == "bool":
+		err = fmt.Errorf("--%s takes true, false or no value, got %q", flag.Name, bad.GetValue())
+	case errors.Is(err, strconv.ErrSyntax):
+		err = fmt.Errorf("--%s takes a whole number such as 3, got %q", flag.Name, bad.GetValue())
+	case errors.Is(err, strconv.ErrRange):
+		err = fmt.Errorf("--%s is out of range: %q", flag.Name, bad.GetValue())
 	}
 	return misuse{cmd, err}
 }

@@ -6,13 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	cron "github.com/netresearch/go-cron"
 )
-
-// cronParser reads the five fields as Vixie cron does.
-var cronParser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
-	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps).WithMaxSearchYears(searchYears)
 
 func (p *period) Set(s string) (err error) {
 	*p, err = parsePeriod(s, time.Now())
@@ -22,15 +16,13 @@ func (p *period) Set(s string) (err error) {
 // parsePeriod takes now in the host's time zone.
 func parsePeriod(s string, now time.Time) (period, error) {
 	fields := strings.Fields(s)
-	if len(fields) == 0 || len(fields) == 1 && !strings.ContainsAny(s, "@*=") {
-		every, err := parseDays(strings.TrimSpace(s))
-		switch {
-		case err != nil:
-			return period{}, errors.New("expected a duration such as 90m or 1d, or a quoted cron expression such as '30 2 * * *'")
-		case every <= 0 || every%time.Millisecond != 0:
-			return period{}, errors.New("the duration must be a positive whole number of milliseconds")
-		}
+	switch every, err := parseDuration(s); {
+	case err == nil && (every == 0 || every%time.Millisecond != 0):
+		return period{}, errors.New("the duration must be a positive whole number of milliseconds")
+	case err == nil:
 		return period{text: s, every: every, zone: time.UTC}, nil
+	case len(fields) < 4 && !strings.ContainsAny(s, "@*=:") && calendarWords[strings.ToLower(strings.TrimSpace(s))] == "":
+		return period{}, fmt.Errorf("%w, or a quoted cron expression such as '30 2 * * *' or @monthly", err)
 	}
 
 	p := period{text: s, zone: time.UTC}
@@ -45,10 +37,16 @@ func parsePeriod(s string, now time.Time) (period, error) {
 			return period{}, fmt.Errorf("unknown time zone %q: expected a name such as Europe/Berlin or UTC", zone)
 		}
 		fields = fields[1:]
+		if every, _ := parseDuration(strings.Join(fields, " ")); every > 0 {
+			return period{}, errors.New("a duration has no time zone: give it alone, or write @daily or the 5 fields of a cron expression after the zone")
+		}
 	}
-	if err := p.parseFields(fields); err != nil {
+	wall, err := parseCron(fields)
+	if err != nil {
 		return period{}, err
 	}
+	p.wall = wall
+	p.fixed = !strings.EqualFold(fields[0], "@hourly") && (len(fields) == 1 || fields[0][0] != '*' && fields[1][0] != '*')
 	if p.wall.Minute == 0 || p.wall.Hour == 0 || p.next(now).IsZero() { // Searching for an empty list takes seconds.
 		return period{}, errors.New("the cron expression matches no date")
 	}
@@ -57,28 +55,6 @@ func parsePeriod(s string, now time.Time) (period, error) {
 			strings.Join(fields, " "))
 	}
 	return p, nil
-}
-
-func (p *period) parseFields(fields []string) error {
-	spec := strings.Join(fields, " ")
-	switch {
-	case strings.HasPrefix(spec, "@every"):
-		return errors.New("@every counts from a scheduler's start, which differs between hosts: give the duration alone, such as 90m")
-	case spec == "@reboot":
-		return errors.New("@reboot has no periods: omit --once-per")
-	case len(fields) != 5 && !strings.HasPrefix(spec, "@"):
-		return fmt.Errorf("a cron expression has 5 fields (minute, hour, day, month, weekday) inside one pair of quotes, but this has %d", len(fields))
-	}
-	schedule, err := cronParser.Parse("TZ=UTC " + spec)
-	if err != nil {
-		return err
-	}
-	var ok bool
-	if p.wall, ok = schedule.(*cron.SpecSchedule); !ok {
-		return fmt.Errorf("%s has no periods", spec)
-	}
-	p.fixed = spec != "@hourly" && (len(fields) == 1 || fields[0][0] != '*' && fields[1][0] != '*')
-	return nil
 }
 
 // sameInZoneOf reports whether the expression means the same times in the zone of now as in

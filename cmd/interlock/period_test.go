@@ -73,15 +73,15 @@ func TestPeriod_Schedules(t *testing.T) {
 func TestPeriod_Mistakes(t *testing.T) {
 	t.Parallel()
 	for says, texts := range map[string][]string{
-		"expected a duration": {"", " ", "daily", "30", "1.5d", "-1d", "1d-1h", "99999999d", "65535d2000000h"},
-		"positive whole":      {"0", "0d", "-1h", "1500us"},
+		"expected a duration": {"", " ", "1 month", "30", "-1h", "-1d", "1d-1h", "99999999d", "65535d2000000h"},
+		"positive whole":      {"0", "0d", "1500us"},
 		"5 fields":            {"*", "0 3 * *", "0 0 3 * * *", "TZ=UTC", "TZ=UTC 24h"},
 		"unknown time zone":   {"TZ=Europe/Atlantis @daily", "TZ= @daily", "TZ=Local @daily", "TZ=../x @daily"},
 		"only CRON_TZ":        {"ZONE=UTC @daily"},
 		"matches no date":     {"0 0 30 2 *", "TZ=Europe/Berlin 0 0 31 4,6 *", ", * * * *", "TZ=Europe/Berlin * 2 25-31 3 */7"},
 		"duration alone":      {"@every 1h", "@every"},
 		"has no periods":      {"@reboot", "@manual"},
-		"above maximum":       {"60 * * * *", "0 0 * * 8"},
+		"expected 0 to":       {"60 * * * *", "0 0 * * 8"},
 		"@nightly":            {"@nightly"},
 	} {
 		for _, text := range texts {

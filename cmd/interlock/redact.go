@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
 // A URL can be typed in place of any argument, and error messages repeat arguments.
@@ -28,7 +29,18 @@ var (
 )
 
 // argumentSecrets are the passwords in this process's arguments.
-var argumentSecrets = passwordsIn(os.Args[1:]...)
+var argumentSecrets = passwordsIn(withTicketNames(os.Args[1:])...)
+
+// withTicketNames adds the name of each ticket's lock, which messages show like an argument.
+func withTicketNames(args []string) []string {
+	var names []string
+	for _, arg := range args {
+		if name, ok := optional.TicketName(strings.TrimPrefix(arg, "--ticket=")); ok {
+			names = append(names, name)
+		}
+	}
+	return append(names, args...)
+}
 
 // passwordsIn finds the passwords of URLs and DSNs. It leaves a lock name such as
 // "mail:ann@example.com" alone.

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -14,12 +13,16 @@ import (
 const runLong = `Run acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
 
 COMMAND runs in its own process group, and signals are forwarded to it. Its environment
-has LOCK_NAME, LOCK_SLOT (from 0) and, for an exclusive lock on a store with fencing
-tokens, LOCK_TOKEN.
+has LOCK_NAME, LOCK_SLOT (from 0; -1 with --shared) and, for an exclusive lock on a store
+with fencing tokens, LOCK_TOKEN.
+
+With --shared, any number of runs hold the lock together, and exclude those without it.
 
 With --once-per, COMMAND runs only if the current period has not succeeded yet, on any
 host; otherwise run exits with 0. PERIOD is a duration or a cron expression. COMMAND gets
 LOCK_PERIOD, and the last success in LOCK_PREVIOUS (RFC 3339; empty if there is none).
+Jobs that must not overlap each keep their own NAME, and name a common lock in --lock.
+Losing any lock stops COMMAND. LOCK_NAME and LOCK_TOKEN are those of NAME.
 
 With --ticket, COMMAND runs under the lock of "interlock acquire", which stays afterwards.
 
@@ -41,6 +44,7 @@ Exit codes are COMMAND's own, 128+n if signal n killed it, or:
      71  operating system error
      75  lock held by another owner, or ticket in use (see --conflict-exit-code)
      79  lock lost, unless COMMAND failed by itself; --max-hold exceeded; stale ticket
+     80  period missed: it has not succeeded, and --start-within has passed
     126  COMMAND not executable
     127  COMMAND not found`
 
@@ -53,6 +57,7 @@ type runOptions struct {
 	minHold    time.Duration
 	maxHold    time.Duration
 	slots      int
+	shared     bool
 	skipIfDone time.Duration
 	exportURL  bool
 
@@ -73,8 +78,9 @@ func newRun(code *int) *cobra.Command {
 		Example: `  interlock run nightly-report -- ./report.sh
   interlock run --wait 10m deploy -- make deploy
   LOCK_URL='redis://10.0.0.5:6379' interlock run --once-per 1h cron:mail -- mail-queue
+  interlock run --once-per 1d --lock db --wait 2h full-backup -- ./backup.sh
   interlock run --ticket "$TICKET" -- make deploy`,
-		Args: checkRunArgs,
+		Args: cobra.MatchAll(checkRunArgs, o.checkLocks),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dash := cmd.ArgsLenAtDash()
 			if dash > 0 {
@@ -90,6 +96,11 @@ func newRun(code *int) *cobra.Command {
 			if err != nil {
 				return misuse{cmd, err}
 			}
+			if cmd.Flags().Changed("ticket") {
+				if err := checkTicket(cmd, o.ticket); err != nil {
+					return err
+				}
+			}
 			*code = o.run(cmd, s, args[dash:])
 			return nil
 		},
@@ -102,8 +113,8 @@ func newRun(code *int) *cobra.Command {
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
 	f.Var(&o.scheduled, "scheduled", "with --once-per: run the period that contains this time (default now)")
 	f.BoolVar(&o.rerun, "rerun", false, "with --once-per: run even if the period has succeeded")
-	f.StringArrayVar(&o.locks, "lock", nil, "with --once-per: also hold the lock of this `name`; may be repeated")
-	f.Var((*durationFlag)(&o.startWithin), "start-within", "with --once-per: do not start later than this after the period began")
+	f.StringArrayVar(&o.locks, "lock", nil, "with --once-per: also hold the lock of this `name`; repeat the flag for several")
+	f.Var((*durationFlag)(&o.startWithin), "start-within", "with --once-per: do not start later than this into the period (exit code 80)")
 	f.StringVar(&o.ticket, "ticket", "", "run under the lock of this ticket, and omit NAME")
 	f.Var((*durationFlag)(&o.ttl), "ttl", "time to live: how long a dead holder blocks others (default 30s, or the URL's)")
 	f.Var((*durationFlag)(&o.minHold), "min-hold", "keep the lock at least this long, even if COMMAND exits")
@@ -111,10 +122,11 @@ func newRun(code *int) *cobra.Command {
 	f.Var((*durationFlag)(&o.skipIfDone), "skip-if-done", "after COMMAND succeeds, later runs with this flag skip it for this long")
 	f.IntVarP(&o.conflictCode, "conflict-exit-code", "E", exitHeld, "exit code if the lock is held")
 	f.BoolVar(&o.exportURL, "export-url", false, "pass LOCK_URL and LOCK_SECOND_URL to COMMAND, including passwords")
+	f.BoolVarP(&o.shared, "shared", "s", false, "take a shared (read) lock, like flock -s")
 	f.IntVar(&o.slots, "slots", 1, "use a semaphore with this many slots")
 	f.StringVar(&o.owner, "owner", "", "label shown by status (default HOST:PID)")
 	f.BoolVar(&o.json, "json", false, "log JSON to standard error")
-	f.BoolVarP(&o.quiet, "quiet", "q", false, "print nothing if the lock is held or the job is skipped")
+	f.BoolVarP(&o.quiet, "quiet", "q", false, "do not report that NAME is held or the job is done; warnings still show")
 	return cmd
 }
 
@@ -123,7 +135,7 @@ func checkRunArgs(cmd *cobra.Command, args []string) error {
 		if cmd.ArgsLenAtDash() != 0 || len(args) == 0 {
 			return misuse{cmd, errors.New(`expected a ticket, no lock name, and a command; usage: interlock run --ticket "$TICKET" -- COMMAND`)}
 		}
-		return checkTicket(cmd, cmd.Flag("ticket").Value.String())
+		return nil
 	}
 	usage := "; usage: interlock run NAME -- COMMAND"
 	if strings.Contains(cmd.Flag("url").Value.String()+cmd.Flag("second-url").Value.String(), "?") {
@@ -141,18 +153,29 @@ func checkRunArgs(cmd *cobra.Command, args []string) error {
 	case len(args) == 1:
 		return misuse{cmd, errors.New("missing command after --")}
 	}
+	return checkNames(cmd, args[:1])
+}
+
+// checkLocks checks the values of --lock.
+func (o *runOptions) checkLocks(cmd *cobra.Command, _ []string) error {
+	for _, name := range o.locks {
+		// In "--lock $UNSET -q", the next flag becomes the name.
+		flag, _, _ := strings.Cut(name, "=")
+		long, isLong := strings.CutPrefix(flag, "--")
+		if isLong && cmd.Flag(long) != nil || len(flag) == 2 && flag[0] == '-' && cmd.Flags().ShorthandLookup(flag[1:]) != nil {
+			return misuse{cmd, fmt.Errorf("--lock: missing name before %s", flag)}
+		}
+	}
+	if err := checkNames(cmd, o.locks); err != nil {
+		return fmt.Errorf("--lock: %w", err)
+	}
 	return nil
 }
 
 // chooseStore sets the URLs, and the holds that they have and no flag overrides.
 func (o *runOptions) chooseStore(cmd *cobra.Command, name string) error {
-	if os.Getenv("LOCK_URL") == "" && !isNested(name) { // else NAME may be the URL of what the lock protects
-		if err := notURL(cmd, []string{name}); err != nil {
-			return err
-		}
-	}
 	// A cron line can lose its URL without a trace, and each host would keep its own record.
-	hasDefault := !o.period.isSet() && o.ticket == ""
+	hasDefault := !o.period.isSet() && !cmd.Flags().Changed("ticket")
 	if err := o.resolve(cmd); errors.Is(err, errNoStore) && hasDefault {
 		if isNested(name) {
 			return misuse{cmd, errors.New("cannot determine the store of the enclosing run: set LOCK_URL or --url")}
@@ -178,7 +201,7 @@ func (o *runOptions) chooseStore(cmd *cobra.Command, name string) error {
 
 // check refuses flags that are out of range, or contradict each other.
 func (o *runOptions) check(cmd *cobra.Command) error {
-	for name, d := range map[string]time.Duration{"ttl": o.ttl, "min-hold": o.minHold, "max-hold": o.maxHold, "skip-if-done": o.skipIfDone} {
+	for name, d := range map[string]time.Duration{"ttl": o.ttl, "min-hold": o.minHold, "max-hold": o.maxHold, "skip-if-done": o.skipIfDone, "start-within": o.startWithin} {
 		if cmd.Flags().Changed(name) && d <= 0 {
 			return fmt.Errorf("--%s must be positive, got %v", name, d)
 		}
@@ -191,9 +214,18 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 			}
 		}
 	}
+	for _, flag := range []string{"ticket", "once-per", "slots", "skip-if-done"} {
+		if o.shared && given(flag) {
+			return fmt.Errorf("--shared cannot be combined with --%s", flag)
+		}
+	}
 	switch {
 	case !given("once-per") && (given("scheduled") || given("rerun")):
 		return errors.New("--scheduled and --rerun require --once-per")
+	case !given("once-per") && given("start-within"):
+		return errors.New("--start-within requires --once-per; to limit the wait for a lock, use --wait")
+	case !given("once-per") && given("lock"):
+		return errors.New("--lock requires --once-per; to hold two locks without it: interlock run A -- interlock run B -- COMMAND")
 	case o.skipIfDone > 0 && o.slots != 1:
 		return errors.New("--skip-if-done requires an exclusive lock: remove --slots")
 	case o.skipIfDone > 0 && o.minHold > 0:
