@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/interlock-go/lock/internal/base/duration"
 	"github.com/interlock-go/lock/internal/base/textlist"
 )
 
@@ -110,8 +111,8 @@ func (e LockerConfig) parse(name string) (*entryConfig, []error) {
 	}
 	parsed := &entryConfig{LockerConfig: e, name: name}
 	for _, text := range textlist.Items(e.TTLs) {
-		ttl, err := time.ParseDuration(strings.TrimSpace(text))
-		if err != nil || ttl <= 0 {
+		ttl, ok := duration.Parse(text)
+		if !ok || ttl <= 0 {
 			mistake("ttls: %.32q is not a positive duration with a unit, such as 30s, 5m or 24h", text)
 		}
 		parsed.ttls = append(parsed.ttls, ttl)
