@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -134,6 +135,9 @@ func (c *client) runs(name string, scheduled time.Time, opts ...lock.Option) (ra
 	return ran
 }
 
+// noWarnings is for a client that is meant to find a later record, of which package once warns.
+var noWarnings = lock.Logger(slog.New(slog.DiscardHandler))
+
 func recordOutlivesLock(_ context.Context, t *T) error {
 	a, b, name, ttl := t.open(), t.open(), t.name(), t.ttl(2*time.Second)
 	b.wantRecord(name, time.Time{}, "before the first job")
@@ -151,7 +155,7 @@ func recordOutlivesLock(_ context.Context, t *T) error {
 }
 
 func recordNeverFalls(_ context.Context, t *T) error {
-	clients, name := []*client{t.open(), t.open(), t.open(), t.open()}, t.name()
+	clients, name := []*client{t.open(), t.open(noWarnings), t.open(), t.open()}, t.name()
 	a, b := clients[0], clients[1]
 	for _, millis := range []int64{1, 9, 10, 1 << 32} { // as text, 9 is greater than 10
 		a.raise(name, time.UnixMilli(millis))
@@ -367,7 +371,7 @@ func (t *T) wantLaterToken(earlier, later handle) {
 }
 
 func recordRemove(_ context.Context, t *T) error {
-	a, b, name := t.open(), t.open(), t.name()
+	a, b, name := t.open(noWarnings), t.open(), t.name()
 	below := name + "/below"
 	a.forget(name)
 	a.raise(name, time.UnixMilli(driver.MaxRecord))
