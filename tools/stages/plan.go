@@ -81,7 +81,7 @@ var plan = []stage{
 		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
 	{"last-release", gateOnly, []step{
-		{script: command("scripts/compat", "-run=^Test(API|MixedVersions|OldestVersions_Documented)$", "-last"), extra: true},
+		{script: command("scripts/compat", "-run=^Test(API|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},
 	}},
 
 	{"stores", fullTier(), []step{
