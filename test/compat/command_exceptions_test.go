@@ -1,0 +1,65 @@
+//go:build compat
+
+package compat
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// An exception is a deliberate change of the command. One that is no longer needed is an error.
+type exception struct {
+	releases string
+	// line and fact are patterns for the invocation, and for what it no longer does.
+	line, fact string
+	// reason is a quotation from docs/upgrading.md or CHANGELOG.md.
+	reason string
+}
+
+var commandExceptions = []exception{
+	{"8b57598", `^LOCK_URL=\S+:secret@`, `^COMMAND has LOCK_URL=`, "COMMAND does not get a `LOCK_URL` that has a password"},
+	{"8b57598", `^LOCK_URL= run`, `^COMMAND has LOCK_URL=""`, "COMMAND does not get an empty `LOCK_URL`"},
+	{"8b57598 51a609d", `--json`, `\.name=".*:secret@`, "A URL in the wrong argument had its password printed"},
+	{"7dfccdb", `^status .*--once-per 1d --overdue 2d`, `^exit code 0|\.job="ok"`, "`status --overdue` exits with 2 if the record is not a time of its `--once-per`"},
+	{"7dfccdb", `^(run|status) \$TICKET`, `.`, "A ticket in place of a lock's name is refused"},
+}
+
+// excuses returns the lost facts that e accounts for.
+func (e exception) excuses(d difference) []string {
+	if !regexp.MustCompile(e.line).MatchString(d.line) {
+		return nil
+	}
+	pattern := regexp.MustCompile(e.fact)
+	return slices.DeleteFunc(slices.Clone(d.lost), func(fact string) bool { return !pattern.MatchString(fact) })
+}
+
+// checkDifferences fails for each difference that has no exception.
+func checkDifferences(differences []difference, exceptions []exception) error {
+	var errs []error
+	for _, d := range differences {
+		for _, e := range exceptions {
+			d.lost = without(d.lost, e.excuses(d))
+		}
+		if len(d.lost) > 0 {
+			errs = append(errs, fmt.Errorf("%s\n\tthe release: %s\n\ttoday: %s\n\t%s", d.line, strings.Join(d.lost, "; "), strings.Join(d.gained, "; "), d.stderr))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (e exception) checkReason(pages string) error {
+	if e.reason == "" || !strings.Contains(pages, e.reason) {
+		return fmt.Errorf("neither docs/upgrading.md nor CHANGELOG.md says %q", e.reason)
+	}
+	return nil
+}
+
+func (e exception) checkNeeded(differences []difference) error {
+	if !slices.ContainsFunc(differences, func(d difference) bool { return len(e.excuses(d)) > 0 }) {
+		return fmt.Errorf("no invocation needs the exception %q", e.reason)
+	}
+	return nil
+}
