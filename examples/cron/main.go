@@ -83,7 +83,7 @@ func demo(ctx context.Context, out io.Writer, url string, s schedule) error {
 					defer mu.Unlock()
 					ran[p] = append(ran[p], name)
 					return nil
-				})
+				}, once.Every(s.period)) // once.Lock and once.StartWithin go here too
 				if err != nil {
 					errs[i] = fmt.Errorf("%s: %w", name, err)
 					return
