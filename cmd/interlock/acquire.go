@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -43,7 +42,7 @@ func (o *lockOptions) checkConflictCode() error {
 func (o *lockOptions) begin() (r *reporter, endLog func()) {
 	o.deadline = time.Now().Add(o.wait.d)
 	// If nobody reads the output any more, interlock must not die while it has a lock.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	r = newReporter(o.json, o.quiet)
 	return r, r.logInBackground()
 }

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -131,16 +132,25 @@ func (r *reporter) logInBackground() (end func()) {
 	if r.log != nil {
 		r.log = jsonLogger(lines)
 	}
+	ended := make(chan struct{})
 	go func() {
-		for line := range lines {
-			if line.written != nil {
-				close(line.written)
-				continue
+		for {
+			select {
+			case <-ended:
+				return
+			case line := <-lines:
+				if line.written != nil {
+					close(line.written)
+					continue
+				}
+				_, _ = os.Stderr.Write(line.text)
 			}
-			_, _ = os.Stderr.Write(line.text)
 		}
 	}()
-	return func() { r.flush(time.Second) }
+	return sync.OnceFunc(func() {
+		r.flush(time.Second)
+		close(ended)
+	})
 }
 
 // flush waits until what was logged in the background is written, but not longer than limit.

@@ -8,6 +8,9 @@ import (
 	"syscall"
 )
 
+// notify is a variable for tests in virtual time, where package signal does not work.
+var notify = signal.Notify
+
 // interruptible returns a context that a signal ends, and a function that stops listening
 // for signals and returns the one that came, if any.
 func interruptible() (context.Context, func() os.Signal) {
@@ -15,7 +18,7 @@ func interruptible() (context.Context, func() os.Signal) {
 	c := make(chan os.Signal, 1)
 	for _, s := range endingSignals {
 		if !signal.Ignored(s) {
-			signal.Notify(c, s)
+			notify(c, s)
 		}
 	}
 	got, stop, done := os.Signal(nil), make(chan struct{}), make(chan struct{})
@@ -42,7 +45,7 @@ func notifyPassedOn() chan os.Signal {
 	c := make(chan os.Signal, 64)
 	for _, s := range passedOnSignals {
 		if !signal.Ignored(s) {
-			signal.Notify(c, s)
+			notify(c, s)
 		}
 	}
 	return c
