@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -14,24 +13,15 @@ import (
 // freeInterval is the pause between two attempts to free a broken lock whose ticket is in use.
 const freeInterval = time.Second
 
-// freeing has a key for each freeWhenUnused that runs, so that a repeated Break starts no other.
-var freeing sync.Map
-
-type freeingKey struct {
-	l  *locker
-	id string
-}
-
 // freeWhenUnused repeats freeRevoked until the detachable lock e is gone, or l is closed. The
 // process that uses its ticket may be dead, or may detach it without noticing the Break.
 //
 // Revoking the resume lock would be faster, but its holder would free it before the work has ended.
 func (l *locker) freeWhenUnused(e Entry) {
-	key := freeingKey{l: l, id: e.ID}
-	if _, running := freeing.LoadOrStore(key, nil); running {
+	if _, running := l.freeing.LoadOrStore(e.ID, nil); running {
 		return
 	}
-	defer freeing.Delete(key)
+	defer l.freeing.Delete(e.ID)
 	for {
 		l.sleep(l.open, freeInterval)
 		switch err := l.freeIfUnused(e); {

@@ -226,6 +226,7 @@ type locker struct {
 	renews    *batcher.Batcher              // for Renew, which must not wait behind the others
 	scheduler *scheduler.Scheduler[*Handle] // has every claim that may have something at the store
 	events    events
+	freeing   sync.Map // the IDs for which freeWhenUnused runs
 
 	open context.Context // ends when Close begins
 	shut context.CancelFunc
