@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/once"
+	"github.com/interlock-go/lock/internal/jobrun"
 )
 
 // lockSource is one of the ways in which run gets its lock: by name, for a period or by ticket.
@@ -164,7 +164,7 @@ func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lo
 	switch {
 	case end.err != nil:
 		r.fail("os", end.err.Error())
-	case errors.Is(err, once.ErrNotRecorded):
+	case errors.Is(err, jobrun.ErrNotRecorded):
 		text := err.Error()
 		if end.left {
 			text += "; end the processes that the command left, or the next attempt may overlap them"
@@ -182,7 +182,7 @@ func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lo
 	case end.err != nil && code == 0:
 		code = exitOS
 	case code == 0 && o.period.isSet() && !end.succeeded():
-		r.warn("not-recorded", fmt.Sprintf("warning: command exited with 0 after a signal, so this run of %q is not recorded as a success", h.Name()))
+		r.warn(string(jobrun.NotRecorded), fmt.Sprintf("warning: command exited with 0 after a signal, so this run of %q is not recorded as a success", h.Name()))
 	}
 	r.note("ended", "code", code, "lost", lost || end.told)
 	return code
