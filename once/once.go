@@ -86,7 +86,7 @@ func Do(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn
 
 // TryDo is Do with one attempt: it returns lock.ErrHeld at once if the period has not succeeded
 // yet, and another host has the lock. It waits only for a host that is copying the job's record to
-// another store.
+// another store, and for a period that is about to begin: see [Schedule].
 func TryDo(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
 	return do(ctx, jobrun.Job{Locker: l, Name: name, Scheduled: scheduled}, fn, opts)
 }
