@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -199,6 +200,8 @@ func (w *world) serve(c *driver.Claim) {
 		c.Others++
 	case c.Op == driver.Take && w.flaw == jobFlaw+"the resume lock lets two in" && strings.Contains(c.Name, "resume"):
 		c.Others = 1
+	case c.Name == furtherName && w.flaw == jobFlaw+"each job has a further lock of its own":
+		c.Name += c.ID
 	case c.Op == driver.Take && w.flaw == "the store's clock is fast":
 		c.TTL /= 2
 	}
@@ -353,7 +356,8 @@ func (w *world) run(t *testing.T) {
 	)
 	store := w.stores(w)
 	for i := range lockers {
-		l, err := lock.New(store(i), lock.Owner(fmt.Sprint("locker ", i)))
+		// Without a Logger, jobs on skewed clocks would warn through slog.Default.
+		l, err := lock.New(store(i), lock.Owner(fmt.Sprint("locker ", i)), lock.Logger(slog.New(slog.DiscardHandler)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -382,7 +386,7 @@ func (w *world) run(t *testing.T) {
 	w.mu.Unlock()
 	time.Sleep(time.Minute) // what is in the background ends, and places in line whose claims are forgotten
 	checkFollower(all[1])
-	for _, name := range []string{"a", "b", jobName, deployName} {
+	for _, name := range []string{"a", "b", jobName, backupName, furtherName, deployName} {
 		began := time.Now()
 		for i, l := range append(all, all...) { // who waits for a lock that is free is soon served
 			others := i % 3

@@ -9,22 +9,17 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/once"
 )
 
-// The rules of records and tickets.
+// The rules of tickets.
 const (
-	RuleOnce     Rule = "a period that has succeeded does not run again, and no other counts as done"
-	RuleRecord   Rule = "a record never falls, and is a period that has succeeded"
 	RuleDetached Rule = "a detached lock lasts for its time, unless it is released or broken"
 	RuleTicket   Rule = "a ticket stays the same, with its token, and is stale after its release"
 )
 
 const (
-	jobName      = "job"
-	deployName   = "deploy"
-	periodLength = 3 * time.Second
-	maxDetach    = 15 * time.Second
+	deployName = "deploy"
+	maxDetach  = 15 * time.Second
 )
 
 // jobs are the callers of package once, Detach and Resume in any kind of world, and what the
@@ -33,15 +28,13 @@ type jobs struct {
 	history *history
 	fail    func(rule Rule, name, format string, args ...any)
 
-	mu        sync.Mutex
-	runs      []time.Time // the periods, in the order in which their jobs began
-	succeeded map[time.Time]bool
-	latest    time.Time // of them
-	recorded  time.Time // the latest period whose record the store has confirmed
-	holders   []jobHolder
-	tickets   []*ticket
-	token     lock.Token   // the last of deployName
-	broken    []lock.Token // Break was called for their locks
+	mu      sync.Mutex
+	periods [len(schedules)]periodLog
+	running []*jobRun
+	holders []jobHolder
+	tickets []*ticket
+	token   lock.Token   // the last of deployName
+	broken  []lock.Token // Break was called for their locks
 }
 
 type jobHolder struct {
@@ -94,73 +87,6 @@ func (c *jobCaller) options() []lock.Option {
 		opts = append(opts, lock.WithToken())
 	}
 	return opts
-}
-
-func (j *jobs) confirmed() time.Time {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.recorded
-}
-
-// seconds shows a period as the history shows times.
-func (j *jobs) seconds(period time.Time) float64 { return period.Sub(j.history.began).Seconds() }
-
-func (c *jobCaller) runPeriod(ctx context.Context) {
-	period := time.Now().Add(c.skew).Truncate(periodLength).UTC()
-	do := once.Do
-	if c.r.IntN(3) == 0 {
-		do = once.TryDo
-	}
-	before, place := c.confirmed(), -1
-	err := do(ctx, c.locker, jobName, period, func(_ context.Context, run once.Run) error {
-		c.history.note(jobName, "%s runs the period %v", c.who, c.seconds(period))
-		if !period.After(before) {
-			c.fail(RuleOnce, jobName, "%s runs the period %v, and %v was recorded", c.who, c.seconds(period), c.seconds(before))
-		}
-		c.checkRecord(run.Previous, before)
-		c.mu.Lock()
-		place, c.runs = len(c.runs), append(c.runs, period)
-		c.mu.Unlock()
-		time.Sleep(c.upTo(time.Second)) // whatever becomes of the lock
-		if c.r.IntN(3) == 0 {
-			return errors.New("the job failed")
-		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.succeeded[period], c.latest = true, later(c.latest, period)
-		return nil
-	}, c.options()...)
-	c.history.note(jobName, "%s is through with the period %v: %v", c.who, c.seconds(period), err)
-	if err != nil {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.latest.Before(period):
-		c.fail(RuleOnce, jobName, "%s was told that the period %v is done, which never succeeded", c.who, c.seconds(period))
-	case place < 0:
-		return
-	case slices.ContainsFunc(c.runs[place+1:], func(p time.Time) bool { return !p.After(period) }):
-		c.fail(RuleOnce, jobName, "the period %v, or an earlier one, ran after its success at %s", c.seconds(period), c.who)
-	}
-	c.recorded = later(c.recorded, period)
-}
-
-func (c *jobCaller) readRecord(ctx context.Context) {
-	before := c.confirmed()
-	if last, err := once.Last(ctx, c.locker, jobName); err == nil {
-		c.checkRecord(last, before)
-	}
-}
-
-// checkRecord compares a record with the one that was confirmed before it was asked for.
-func (c *jobCaller) checkRecord(last, before time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if last.Before(before) || !last.IsZero() && !c.succeeded[last] {
-		c.fail(RuleRecord, jobName, "%s reads the record %v, and %v was confirmed", c.who, c.seconds(last), c.seconds(before))
-	}
 }
 
 func (c *jobCaller) acquire(ctx context.Context) {

@@ -25,7 +25,7 @@ func (w *world) startJobs(wg *sync.WaitGroup, lockers []lock.Locker, until time.
 	if w.flaw != "" && !strings.HasPrefix(w.flaw, jobFlaw) {
 		return
 	}
-	j := &jobs{history: &w.history, succeeded: make(map[time.Time]bool), fail: func(rule Rule, name, format string, args ...any) {
+	j := &jobs{history: &w.history, fail: func(rule Rule, name, format string, args ...any) {
 		w.violatedAt(name, "%s: %s", rule, fmt.Sprintf(format, args...))
 	}}
 	for i := range 2 * len(lockers) {
@@ -84,12 +84,16 @@ func (l wire) ReadRecord(ctx context.Context, name string) (int64, error) {
 }
 
 func (l wire) RaiseRecord(ctx context.Context, name string, millis int64) error {
-	_, err := overWire(ctx, l, func() (any, error) {
+	raise := func() (any, error) {
 		if l.w.flaw == jobFlaw+"a late write lowers the record" {
 			_ = l.w.server.RemoveRecord(context.Background(), name)
 		}
 		return nil, l.w.server.RaiseRecord(context.Background(), name, millis)
-	})
+	}
+	if l.w.chance(20) { // a copy arrives some periods later
+		time.AfterFunc(l.w.upTo(5*periodLength), func() { overWire(context.Background(), l, raise) })
+	}
+	_, err := overWire(ctx, l, raise)
 	if l.w.flaw == jobFlaw+"a write without a reply counts as done" {
 		return nil
 	}

@@ -61,10 +61,15 @@ func (f *formerPrimary) Read(ctx context.Context, keys []string) ([]lease.Snapsh
 }
 
 func TestLeaseOnce_FormerPrimaryAnswersReads(t *testing.T) {
+	t.Run("one lock", func(t *testing.T) { runOnFormerPrimary(t) })
+	t.Run("further locks", func(t *testing.T) { runOnFormerPrimary(t, once.Lock("a"), once.Lock("z")) })
+}
+
+func runOnFormerPrimary(t *testing.T, opts ...lock.Option) {
 	storage, key := &formerPrimary{records: newRecords(time.Microsecond)}, lease.SuccessKey("", "job")
 	l, runs := leaseLocker(t, storage), 0
 	run := func(period int64) {
-		expect.OK(t, once.Do(expect.Context(t), l, "job", time.Unix(period, 0), func(context.Context, once.Run) error { runs++; return nil }))
+		expect.OK(t, once.Do(expect.Context(t), l, "job", time.Unix(period, 0), func(context.Context, once.Run) error { runs++; return nil }, opts...))
 	}
 	run(1)
 	first, err := storage.Read(t.Context(), []string{key})

@@ -86,6 +86,7 @@ func TestSimulator_FindsPlantedFlaws(t *testing.T) {
 		jobFlaw + "an outage reads as no record":            RuleOnce + "|" + RuleRecord,
 		jobFlaw + "a late write lowers the record":          RuleOnce + "|" + RuleRecord,
 		jobFlaw + "a write without a reply counts as done":  RuleOnce + "|" + RuleRecord,
+		jobFlaw + "each job has a further lock of its own":  RuleOverlap,
 		jobFlaw + "Detach keeps the lock for half the time": RuleDetached,
 		jobFlaw + "a Resume without a reply frees the lock": RuleDetached + "|" + RuleOne,
 		jobFlaw + "Resume finds any lock":                   RuleTicket + "|" + RuleOne,

@@ -100,7 +100,7 @@ func (w *World) random(who string, n int) *rand.Rand {
 func newWorld(seed uint64, o Options) *World {
 	w := &World{seed: seed, o: o, began: time.Now(), tokens: make(map[string]lock.Token)}
 	w.history = history{began: w.began, labels: make(map[string]string), unsure: make(map[string]int)}
-	w.jobs = jobs{history: &w.history, succeeded: make(map[time.Time]bool), fail: w.failJob}
+	w.jobs = jobs{history: &w.history, fail: w.failJob}
 	w.over, w.end = context.WithCancel(context.Background())
 	r := w.random("world", 0)
 	servers := []int{1, 1, 3, 3, 5}[r.IntN(5)]
