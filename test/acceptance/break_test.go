@@ -14,7 +14,7 @@ import (
 
 func TestBreakOwner_EveryStore_MatchesTheWholeLabel(t *testing.T) {
 	t.Parallel()
-	label := " 7 +größe/部署! %41 \"a\"\n"
+	label := " 7 +größe/€✓! %41 \"a\"\n"
 	label += strings.Repeat("x", lock.MaxOwnerLen-len(label)-1) + " "
 	for store, setup := range stores {
 		t.Run(store, func(t *testing.T) {

@@ -15,7 +15,7 @@ var term = regexp.MustCompile(`^([\d.]+)\s*(\pL+)\s*`)
 var units = []struct {
 	spellings string
 	base      string
-	factor    time.Duration
+	factor    int64
 }{
 	{"ms msec", "ms", 1},
 	{"s sec secs second seconds", "s", 1},
@@ -57,7 +57,7 @@ func cutTerm(text string) (_ time.Duration, rest string, ok bool) {
 	for _, u := range units {
 		if slices.Contains(strings.Fields(u.spellings), strings.ToLower(m[2])) {
 			d, err := time.ParseDuration(m[1] + u.base)
-			return d * u.factor, text[len(m[0]):], err == nil && d <= math.MaxInt64/u.factor
+			return d * time.Duration(u.factor), text[len(m[0]):], err == nil && int64(d) <= math.MaxInt64/u.factor
 		}
 	}
 	return 0, "", false
