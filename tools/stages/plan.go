@@ -80,7 +80,7 @@ var plan = []stage{
 	{"acceptance-sample", gateOnly, []step{
 		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
-	{"job-cases", gateOnly, []step{{in: "cmd/interlock", run: "^TestJobCases_", mode: noRace}}},
+	{"job-cases", gateOnly, []step{{in: "cmd/interlock", run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
 	{"last-release", gateOnly, []step{
 		{script: command("scripts/compat", "-run=^Test(API|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},
 	}},
