@@ -256,8 +256,8 @@ func TestConfirm_ServerClosedARecentConnection(t *testing.T) {
 	h := hold(t, open(t, strings.Replace(d.url, "root@", "app@", 1)), "job", time.Hour)
 	for range 5 {
 		must(t, h.Confirm(bounded(t)))
-		d.exec(t, "KILL USER app")
 		expect.Within(t, time.Minute, "the end of the connections", func() bool {
+			d.exec(t, "KILL USER app") // each time: the sweep that follows an acquisition may log in later
 			return d.count(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'") == 0
 		})
 	}
