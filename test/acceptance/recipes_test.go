@@ -97,6 +97,7 @@ var (
 	jobProgram   = regexp.MustCompile(` -- (\S+)`)
 	needsHolder  = regexp.MustCompile(`interlock (status|watch|break|list)\b[^|]*?(\S*)(?: \||$)`)
 	needsRecord  = regexp.MustCompile(`interlock (forget|status .*--overdue) `)
+	periodFlag   = regexp.MustCompile(`--once-per ('[^']*'|\S+)`)
 	outputFile   = regexp.MustCompile(`(?:--html|tee) (\S+)`)
 )
 
@@ -166,6 +167,12 @@ func (r recipe) check(t *testing.T) {
 	if strings.Contains(r.text, "$TICKET") && !strings.Contains(r.prelude, "TICKET=") {
 		r.prelude += "\nTICKET=$(interlock acquire --for 1h deploy)"
 	}
+	if strings.Contains(r.text, "--start-within") { // whether it is too late depends on the date
+		r.text += " || { [ $? = 80 ] && " + strings.Replace(r.text, "--start-within", "--rerun --start-within", 1) + " ; }"
+	}
+	if strings.Contains(r.text, "break --owner") {
+		r.prelude += "\nGITHUB_RUN_ID=7\ninterlock acquire --for 1h --owner 'run 7' deploy"
+	}
 	script := localize(w, r.prelude+"\n"+r.text)
 	outputs := outputFile.FindAllStringSubmatch(script, -1)
 	for _, m := range outputs {
@@ -182,8 +189,15 @@ func (r recipe) check(t *testing.T) {
 
 	switch target := needsHolder.FindStringSubmatch(r.text); {
 	case needsRecord.MatchString(r.text):
-		w.run("job", shortJob, "--once-per", "1ms", r.text[strings.LastIndex(r.text, " ")+1:]).exits(0)
+		period := "1h"
+		if m := periodFlag.FindStringSubmatch(r.text); m != nil {
+			period = strings.Trim(m[1], "'")
+		}
+		w.run("job", shortJob, "--once-per", period, r.text[strings.LastIndex(r.text, " ")+1:]).exits(0)
 		w.start(shell).exits(0).prints("last success")
+	case strings.Contains(r.text, "break --owner"):
+		w.start(shell).exits(0)
+		w.run("next", shortJob, "deploy").exits(0)
 	case target != nil:
 		name := target[2]
 		if target[1] == "list" {
