@@ -101,9 +101,9 @@ func (s *server) accept() (net.Conn, error) {
 // present time. s.mu must not be held: hook takes it within miniredis' own.
 func (s *server) now() *miniredis.Miniredis {
 	s.mu.Lock()
-	redis, offset := s.redis, s.offset
+	redis, offset, jumped := s.redis, s.offset, !s.leaped.IsZero()
 	s.mu.Unlock()
-	if offset != 0 {
+	if jumped { // even if a second jump has undone the first
 		redis.SetTime(time.Now().Add(offset))
 	}
 	return redis
