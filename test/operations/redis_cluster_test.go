@@ -3,6 +3,7 @@
 package operations
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -108,6 +109,34 @@ func (m clusterMigration) finish(c *Cell) {
 	c.Must(m.from.Do(ctx, "cluster", "setslot", m.slot, "node", id).Err())
 }
 
+// isKnownTo reports whether a node has the slot's new owner, and that owner's epoch.
+func (m clusterMigration) isKnownTo(c *Cell, node *goredis.Client) bool {
+	ctx := c.Bounded()
+	id := m.to.ClusterMyID(ctx).Val()
+	owns := slices.ContainsFunc(node.ClusterSlots(ctx).Val(), func(s goredis.ClusterSlot) bool {
+		return int64(s.Start) <= m.slot && m.slot <= int64(s.End) && s.Nodes[0].ID == id
+	})
+	return owns && clusterEpoch.FindString(node.ClusterInfo(ctx).Val()) == clusterEpoch.FindString(m.to.ClusterInfo(ctx).Val())
+}
+
+var clusterEpoch = regexp.MustCompile(`cluster_current_epoch:\d+`)
+
+// clusterFinishMigrations waits for the masters to agree before it turns to another target. A target
+// raises its epoch without consensus. If it has not heard of the last one's, it may lose its new
+// slots again, and two masters then redirect to each other for good.
+func clusterFinishMigrations(c *Cell, all []clusterMigration) {
+	for i, m := range all {
+		m.finish(c)
+		if i+1 < len(all) && all[i+1].to == m.to {
+			continue
+		}
+		for _, master := range redisAdmin(c).Masters {
+			node := redisClient(c, master)
+			c.Await("the masters to agree on a hash slot's owner", func() bool { return m.isKnownTo(c, node) })
+		}
+	}
+}
+
 // clusterReshard moves the locks to the next master. The migration outlasts their TTL.
 func clusterReshard(c *Cell) {
 	masters := redisAdmin(c).Masters
@@ -117,9 +146,7 @@ func clusterReshard(c *Cell) {
 		m.moveKeys(c)
 	}
 	time.Sleep(redisFaultTime)
-	for _, m := range all {
-		m.finish(c)
-	}
+	clusterFinishMigrations(c, all)
 }
 
 // clusterAddMaster moves the locks to a new master.
@@ -137,7 +164,5 @@ func clusterAddMaster(c *Cell) {
 				strings.Contains(client.ClusterInfo(c.Context()).Val(), "cluster_state:ok")
 		})
 	}
-	for _, m := range clusterBeginMigrations(c, func(int) *testserver.Redis { return added }) {
-		m.finish(c)
-	}
+	clusterFinishMigrations(c, clusterBeginMigrations(c, func(int) *testserver.Redis { return added }))
 }
