@@ -50,6 +50,8 @@ type Pool struct {
 	origin atomic.Pointer[dialer.Dialer] // of the connections
 	slow   atomic.Bool                   // the last connection took longer than slowConnect
 
+	replaced time.Time // when refresh, which alone uses it, last replaced the connections
+
 	mu     sync.Mutex
 	timer  *time.Timer // calls refresh; nil while the Pool is unused
 	woken  time.Time   // when timer was made

@@ -13,7 +13,7 @@ const (
 	// slowConnect is the time to connect above which an unused Pool keeps one connection for
 	// good: the next call might time out before it had another.
 	slowConnect = time.Second
-	// recheckAfter is the time until the next refresh if one has replaced nothing.
+	// recheckAfter is the longest time between two refreshes.
 	recheckAfter = time.Second
 )
 
@@ -26,7 +26,7 @@ func (p *Pool) startRefresh() {
 	}
 }
 
-// refresh replaces all connections by a new one, or closes them if the Pool is unused.
+// refresh replaces all connections by a new one if that is due, or closes them if the Pool is unused.
 func (p *Pool) refresh() {
 	next, state := min(p.maxAge, recheckAfter), p.conns.State()
 	p.mu.Lock()
@@ -35,8 +35,10 @@ func (p *Pool) refresh() {
 	unused = unused && !p.slow.Load() && state.Open+state.Connecting == state.Idle
 	if unused {
 		p.conns.CloseIdle(0, func(*conn) bool { return true })
-	} else if p.isDue(state.Last.Ended) && p.conns.Replace() && p.seeds == nil {
-		next = p.maxAge
+	} else if p.isDue(state.Last.Ended) && p.conns.Replace() {
+		p.replaced = time.Now()
+	} else if left := p.maxAge - time.Since(p.replaced); left > 0 {
+		next = min(next, left)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,6 +52,12 @@ func (p *Pool) refresh() {
 // isDue reports whether refresh replaces the connections. A Cluster may have many nodes, and they
 // redirect what is not theirs, so there it takes a reason.
 func (p *Pool) isDue(attempted time.Time) bool {
-	return p.seeds == nil || p.Refusal() != nil && time.Since(attempted) >= maxAge ||
-		p.conns.Any(func(c *conn) bool { return dialer.Moved(c.raw) || time.Since(c.opened) >= p.maxAge })
+	switch {
+	case p.conns.Any(func(c *conn) bool { return dialer.Moved(c.raw) }):
+		return true // after a slow lookup, even the last replacement is at the old address
+	case p.seeds == nil:
+		return time.Since(p.replaced) >= p.maxAge
+	}
+	return p.Refusal() != nil && time.Since(attempted) >= maxAge ||
+		p.conns.Any(func(c *conn) bool { return time.Since(c.opened) >= p.maxAge })
 }
