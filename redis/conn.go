@@ -29,17 +29,18 @@ func (a *address) client(refuseEviction bool) *ownClient {
 	o := a.Options(dialTimeout, ioTimeout)
 	o.Addrs, o.MasterName, o.IsClusterMode = a.addrs, a.master, a.cluster
 	o.SentinelUsername, o.SentinelPassword = a.sentinelUser, a.sentinelPassword
-	c := &ownClient{dialer: a.OpenDialer(dialTimeout)}
+	c := new(ownClient)
 	switch {
 	case a.cluster:
+		c.dialer = a.OpenDialer(dialTimeout)
 		c.nodes = redisconn.NewCluster(&o, refuseEviction)
 		c.UniversalClient, c.closer = c.nodes.ClusterClient, c.nodes
 	case a.master != "":
-		sentinels := redisconn.NewSentinels(&o, c.dialer)
-		c.UniversalClient, c.closer = sentinels.Client, sentinels
+		sentinels, d := a.OpenSentinels(&o, dialTimeout)
+		c.UniversalClient, c.closer, c.dialer = sentinels.Client, sentinels, d
 	default:
 		client := goredis.NewClient(o.Simple())
-		c.UniversalClient, c.closer = client, client
+		c.UniversalClient, c.closer, c.dialer = client, client, a.OpenDialer(dialTimeout)
 	}
 	return c
 }

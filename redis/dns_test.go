@@ -90,6 +90,32 @@ func TestBusyLockerFollowsAMovedName_Long(t *testing.T) {
 	}
 }
 
+func TestSentinel_NameMoves_FollowsOnlyToOneThatServes_Long(t *testing.T) {
+	t.Parallel()
+	const name = "moving-sentinel.test"
+	group := testserver.NeedRedisSentinels(t, 0, 1)
+	sentinel := group.Sentinels[0]
+	must(t, adminOf(t, sentinel).Do(t.Context(), "acl", "setuser", "default", ">pw").Err())
+	addr, proxies := nameFor(t, name, sentinel.Addr(), startServer(t).Addr(), sentinel.Addr())
+	old, unusable := proxies[0], proxies[1]
+	oldIsUsed := func() bool {
+		before := old.Requests()
+		time.Sleep(5 * time.Second) // go-redis pings its subscription every 3 s
+		return old.Requests() > before
+	}
+	dns.Set(name, "127.0.0.4")
+	s := openStore(t, "redis://"+addr+"/2?sentinel_password=pw&sentinel="+testserver.SentinelMaster)
+
+	dns.Set(name, "127.0.0.5")
+	within(t, 30*time.Second, "a probe of the new address", func() bool { return unusable.Requests() > 0 })
+	if !oldIsUsed() {
+		t.Fatal("the Sentinel was left for a server that is none")
+	}
+	dns.Set(name, "127.0.0.6")
+	within(t, 40*time.Second, "the end of requests to the old address", func() bool { return !oldIsUsed() })
+	s.lock(t, "n")
+}
+
 func TestMasterIsNotLeftForAnUnusableServer(t *testing.T) {
 	master := startServer(t)
 	for i, args := range [][]string{{"--replicaof", master.Host(), strconv.Itoa(master.Port())}, {"--requirepass", "pw"}} {

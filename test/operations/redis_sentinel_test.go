@@ -24,10 +24,6 @@ func init() {
 		Exception{On: on, In: []Operation{Failover}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: splitBrain},
 		Exception{On: on, In: []Operation{Failover}, Outcome: LocksLost, Maybe: true, Because: splitBrain},
 		Exception{On: on, In: []Operation{Failover}, Outcome: PeriodsRepeat, Maybe: true, Because: splitBrain},
-		Exception{
-			On: on, In: []Operation{NameMoves}, Outcome: OldAddress, Maybe: true,
-			Because: "Sentinels name the master by its IP address, which a host name does not change.",
-		},
 	)
 }
 

@@ -14,8 +14,10 @@ import (
 
 // OpenDialer makes the Dialer for all clients of a, which the caller closes after them. timeout
 // is the default for a dial, without its DNS lookup.
-func (a *Access) OpenDialer(timeout time.Duration) *dialer.Dialer {
-	a.dialer = dialer.New(dialer.Config{Timeout: cmp.Or(max(a.tuning.DialTimeout, 0), timeout)})
+func (a *Access) OpenDialer(timeout time.Duration) *dialer.Dialer { return a.openDialer(timeout, nil) }
+
+func (a *Access) openDialer(timeout time.Duration, probe func(context.Context, string) error) *dialer.Dialer {
+	a.dialer = dialer.New(dialer.Config{Timeout: cmp.Or(max(a.tuning.DialTimeout, 0), timeout), Probe: probe})
 	return a.dialer
 }
 

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -27,18 +28,37 @@ type Sentinels struct {
 	addrs  []string // of the URL
 	name   string   // of the master
 
+	options goredis.Options // for a Sentinel
+
 	mu     sync.Mutex
 	master string          // its address
 	dialed map[string]bool // the Dialer's names for that address
 }
 
-// NewSentinels returns a client with options from Access.Options, whose Dialer is d.
-func NewSentinels(o *goredis.UniversalOptions, d *dialer.Dialer) *Sentinels {
-	s := &Sentinels{dialer: d, dial: o.Dialer, addrs: o.Addrs, name: o.MasterName}
+// OpenSentinels is OpenDialer for Sentinels. It also returns their client, with options from a.Options.
+func (a *Access) OpenSentinels(o *goredis.UniversalOptions, timeout time.Duration) (*Sentinels, *dialer.Dialer) {
+	s := &Sentinels{dial: o.Dialer, addrs: o.Addrs, name: o.MasterName, options: *o.Simple()}
+	s.options.DB, s.options.Username, s.options.Password = 0, o.SentinelUsername, o.SentinelPassword
+	s.dialer = a.openDialer(timeout, s.probe)
 	failover, plain := o.Failover(), o.Simple()
 	failover.Dialer, plain.Dialer, plain.Addr = s.dialForFinder, s.dialMaster, FailoverAddr
 	s.finder, s.Client = goredis.NewFailoverClient(failover), goredis.NewClient(plain)
-	return s
+	return s, s.dialer
+}
+
+// probe lets the Dialer replace the connections to a Sentinel whose host name has moved: go-redis
+// would keep them for as long as they work.
+func (s *Sentinels) probe(ctx context.Context, addr string) error {
+	s.mu.Lock()
+	isMaster := s.dialed[addr]
+	s.mu.Unlock()
+	if isMaster {
+		return errors.New("the Pool replaces the connections to the master")
+	}
+	o := s.options
+	o.Addr = addr
+	client := goredis.NewSentinelClient(&o)
+	return errors.Join(client.GetMasterAddrByName(ctx, s.name).Err(), client.Close())
 }
 
 // Close closes the connections to the Sentinels too.
