@@ -118,11 +118,21 @@ func (c *clocks) compare(now driver.Instant, samples []sample) clockCheck {
 	// error of what settle stores: it would grow with each look.
 	var best *reading
 	for i := range j.servers {
-		if r := &j.servers[i]; r.level && (best == nil || r.slack < best.slack) {
+		if r := &j.servers[i]; r.level && (best == nil || c.referenceError(r) < c.referenceError(best)) {
 			best, j.shift, j.fuzz, j.doubt = r, r.moved, r.fuzz, c.servers[i].fuzz+c.servers[i].doubt
 		}
 	}
 	return j
+}
+
+// referenceError returns the slack of r, plus what it has surely moved against our clock. A clock
+// that stands still is level between close looks, and as the reference it would make the others
+// seem to jump. c.mu is held.
+func (c *clocks) referenceError(r *reading) time.Duration {
+	if c.ours.at.IsZero() {
+		return r.slack
+	}
+	return r.slack + max((r.moved-c.ours.ahead).Abs()-r.fuzz-c.ours.fuzz, 0)
 }
 
 // level marks and counts the clocks that are as far ahead of the majority's as before, if

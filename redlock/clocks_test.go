@@ -118,3 +118,38 @@ func TestCompare_DelaysAreNoJump(t *testing.T) {
 		t.Errorf("in %d of 3000 runs a server lost its vote, and no clock jumped; want at most 1 %%", wrong)
 	}
 }
+
+// Between close looks, a clock that stands still moves too little to have jumped.
+func TestCompare_OneClockStandsStill_OthersKeepTheirVotes(t *testing.T) {
+	wrong := 0
+	for seed := range uint64(300) {
+		random, c := rand.New(rand.NewPCG(seed, 0)), newClocks(3, time.Minute)
+		upTo := func(d time.Duration) time.Duration { return time.Duration(random.Int64N(int64(d))) }
+		stopped, stopsAt, pause := random.IntN(3), upTo(time.Second), time.Millisecond<<random.IntN(7)
+		var j clockCheck
+		for after := time.Duration(0); after < 3*time.Second; after += time.Millisecond + upTo(pause) {
+			sent, samples, absent := c.base.Add(after), make([]sample, 3), random.IntN(4)
+			for i := range samples {
+				there := upTo(500 * time.Microsecond)
+				shown := after + there
+				if i == stopped {
+					shown = min(shown, stopsAt)
+				}
+				if i != absent || after == 0 {
+					samples[i] = sample{sent: sent, got: sent.Add(there + upTo(500*time.Microsecond)), clock: 1000*time.Hour + shown}
+				}
+			}
+			j = c.compare(sent.Add(time.Millisecond), samples)
+			c.settle(&j)
+		}
+		for i, s := range c.servers {
+			if votes := !s.skewed && s.until.Reached(j.now); votes == (i == stopped) {
+				wrong++
+				break
+			}
+		}
+	}
+	if wrong > 0 {
+		t.Errorf("in %d of 300 runs the wrong servers have a vote", wrong)
+	}
+}
