@@ -61,6 +61,11 @@ func takeNamed(l lock.Locker, name string, slots int, own ...lock.Option) takeFu
 	} else if l.Guarantees().Fencing > lock.FencingNone {
 		own = append(own, lock.WithToken())
 	}
+	return takeWith(l, name, own...)
+}
+
+// takeWith returns the takeFunc that adds own to its options.
+func takeWith(l lock.Locker, name string, own ...lock.Option) takeFunc {
 	return func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error) {
 		if wait {
 			return l.Acquire(ctx, name, append(opts, own...)...)
@@ -190,7 +195,7 @@ const releaseTimeout = 5 * time.Second
 // failed is notAcquired for a command that has --conflict-exit-code, or may get a stale ticket.
 func (o *lockOptions) failed(r *reporter, cmd *cobra.Command, err error) int {
 	r.flush(100 * time.Millisecond) // the store's warnings come first
-	if errors.Is(err, lock.ErrLost) && !errors.Is(err, lock.ErrUnavailable) {
+	if isStale(err) {
 		r.fail("lost", err.Error())
 		return exitLost
 	}

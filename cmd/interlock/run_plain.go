@@ -27,7 +27,7 @@ func (s *plainSource) take(ctx context.Context, r *reporter, l lock.Locker) (gra
 		if g := l.Guarantees(); !g.Shared {
 			return grant{}, fmt.Errorf("--shared: %w: %s has no shared locks: omit the flag, or move to a store that has them, such as mysql+table://", lock.ErrUnsupported, g.Backend)
 		}
-		take = takeShared(l, s.name)
+		take = takeWith(l, s.name, lock.Shared())
 	}
 	h, err := s.acquire(ctx, r, l, s.name, take)
 	s.kept = keptLock{"--min-hold", time.Now().Add(s.minHold)}
@@ -40,17 +40,6 @@ func (s *plainSource) take(ctx context.Context, r *reporter, l lock.Locker) (gra
 		err = errSkipped
 	}
 	return grant{handle: h}, err
-}
-
-// takeShared returns the takeFunc of a reader, which gets no token.
-func takeShared(l lock.Locker, name string) takeFunc {
-	return func(ctx context.Context, wait bool, opts ...lock.Option) (*lock.Handle, error) {
-		opts = append(opts, lock.Shared())
-		if wait {
-			return l.Acquire(ctx, name, opts...)
-		}
-		return l.TryAcquire(ctx, name, opts...)
-	}
 }
 
 func (s *plainSource) giveBack(r *reporter, h *lock.Handle, succeeded bool) (keptLock, error) {
