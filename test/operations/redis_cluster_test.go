@@ -113,7 +113,8 @@ func (m clusterMigration) finish(c *Cell) {
 func (m clusterMigration) isKnownTo(c *Cell, node *goredis.Client) bool {
 	ctx := c.Bounded()
 	id := m.to.ClusterMyID(ctx).Val()
-	owns := slices.ContainsFunc(node.ClusterSlots(ctx).Val(), func(s goredis.ClusterSlot) bool {
+	slots := node.ClusterSlots(ctx).Val() //nolint:staticcheck // Redis 6 has no CLUSTER SHARDS
+	owns := slices.ContainsFunc(slots, func(s goredis.ClusterSlot) bool {
 		return int64(s.Start) <= m.slot && m.slot <= int64(s.End) && s.Nodes[0].ID == id
 	})
 	return owns && clusterEpoch.FindString(node.ClusterInfo(ctx).Val()) == clusterEpoch.FindString(m.to.ClusterInfo(ctx).Val())
