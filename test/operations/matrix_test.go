@@ -117,12 +117,14 @@ func weight(s catalog.Setup) int {
 // weight adds the cost of the conditions to that of the set-up.
 func (s spec) weight() int {
 	switch {
-	case !s.under(ManyLocks):
+	case len(s.conditions) == 0:
 		return weight(s.setup)
+	case !s.under(ManyLocks):
+		return max(weight(s.setup), 2)
 	case onPage("kubernetes", "s3")(s.setup):
 		return 6 * weight(s.setup)
 	}
-	return 3 * weight(s.setup)
+	return 3 * max(weight(s.setup), 2)
 }
 
 // runCells runs each cell that -run selects as a subtest, the longest first. Starting servers takes
