@@ -5,7 +5,9 @@
 //		return schedule(ctx, t.Token) // until ctx ends
 //	})
 //
-// It does not guarantee that only one leader works at any moment. A process can be paused,
+// [Spread] divides many such jobs, such as one for each shard, evenly among the processes.
+//
+// Neither guarantees that only one leader works at any moment. A process can be paused,
 // and resume with its next write when another one leads. A store that loses data can also
 // elect a second leader: see [lock.Guarantees]. If that would corrupt data, let your
 // storage check [Term].Token with package fence.
@@ -78,23 +80,17 @@ func Run(ctx context.Context, l lock.Locker, name string, lead func(ctx context.
 	if ctx == nil || l == nil || lead == nil {
 		return fmt.Errorf("lead %.64q: %w: nil Context, Locker or function", name, lock.ErrInvalid)
 	}
-	c := candidate{locker: l, name: name, lead: lead, stopWithin: stopWithin}
-	for _, o := range opts {
-		if o == nil {
-			return fmt.Errorf("lead %.64q: %w: nil Option", name, lock.ErrInvalid)
-		}
-		o(&c)
+	c, err := newCandidate(l, opts)
+	if err != nil {
+		return fmt.Errorf("lead %.64q: %w", name, err)
 	}
-	if c.stopWithin < time.Millisecond && !c.mayOverlap { // such as StopWithin(5), which would be 5 ns
-		return fmt.Errorf("lead %.64q: %w: StopWithin %v is below the minimum of 1ms: add a unit, as in 5*time.Second", name, lock.ErrInvalid, c.stopWithin)
-	}
-	c.prepare()
+	c.opts = append(c.opts, optional.Publish())
 	pause := backoff.Exponential{Min: shortestPause, Max: longestPause}
 	for {
 		began := time.Now()
-		err := c.campaign(ctx)
+		err := c.campaign(ctx, name, lead)
 		switch {
-		case ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))):
+		case isEndOf(ctx, err):
 			return nil
 		case ctx.Err() != nil || err != nil:
 			return err
@@ -110,7 +106,17 @@ func Run(ctx context.Context, l lock.Locker, name string, lead func(ctx context.
 	}
 }
 
-// Option is a setting of Run.
+// isEndOf reports whether err says that ctx has ended.
+func isEndOf(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
+}
+
+// isTemporary reports whether another attempt at a lock may end differently.
+func isTemporary(err error) bool {
+	return errors.Is(err, lock.ErrLost) || errors.Is(err, lock.ErrReleased) || errors.Is(err, lock.ErrHeld) || errors.Is(err, lock.ErrUnavailable)
+}
+
+// Option is a setting of Run and Spread.
 type Option func(*candidate)
 
 // StopWithin sets how long lead may take to return after a loss, or after the Locker's
@@ -124,7 +130,7 @@ func StopWithin(d time.Duration) Option {
 // refuses its token, or the work may be done twice. After a loss Run then does not end
 // the process, however long lead takes, and the next leader does not wait.
 func MayOverlap() Option {
-	return func(c *candidate) { c.mayOverlap = true }
+	return func(c *candidate) { c.stopWithin, c.mayOverlap = stopWithin, true }
 }
 
 // LockOptions sets options of the lock, such as [lock.TTL], which limits how long there
@@ -133,36 +139,43 @@ func LockOptions(opts ...lock.Option) Option {
 	return func(c *candidate) { c.opts = append(c.opts, opts...) }
 }
 
-// candidate has the settings of one call of Run.
+// candidate has the settings of one call of Run or Spread.
 type candidate struct {
 	locker     lock.Locker
-	name       string
-	lead       func(context.Context, Term) error
 	opts       []lock.Option
 	stopWithin time.Duration
 	mayOverlap bool
 }
 
-// prepare completes the lock's options.
-func (c *candidate) prepare() {
+func newCandidate(l lock.Locker, opts []Option) (*candidate, error) {
+	c := &candidate{locker: l, stopWithin: stopWithin}
+	for _, o := range opts {
+		if o == nil {
+			return nil, fmt.Errorf("%w: nil Option", lock.ErrInvalid)
+		}
+		o(c)
+	}
+	if c.stopWithin < time.Millisecond { // such as StopWithin(5), which would be 5 ns
+		return nil, fmt.Errorf("%w: StopWithin %v is below the minimum of 1ms: add a unit, as in 5*time.Second", lock.ErrInvalid, c.stopWithin)
+	}
 	if !c.mayOverlap {
 		c.opts = append(c.opts, optional.GraceIfExpiring(c.stopWithin)) // other locks do not end while a cut-off leader lives
 	}
 	c.opts = append(c.opts, optional.TokenIfAny())
 	c.opts = append(c.opts, lock.Slots(1)) // one leader, even if the Locker's default is a shared lock
-	c.opts = append(c.opts, optional.Publish())
+	return c, nil
 }
 
 // campaign waits for the lock and leads once. It returns nil if another campaign may
 // follow.
-func (c *candidate) campaign(ctx context.Context) error {
+func (c *candidate) campaign(ctx context.Context, name string, lead func(context.Context, Term) error) error {
 	var failed error
-	err := lock.Do(ctx, c.locker, c.name, func(ctx context.Context, h *lock.Handle) error {
+	err := lock.Do(ctx, c.locker, name, func(ctx context.Context, h *lock.Handle) error {
 		if !c.mayOverlap {
 			defer c.watch(h)()
 		}
 		token, _ := h.Token()
-		err := c.lead(ctx, Term{Token: token})
+		err := lead(ctx, Term{Token: token})
 		if ended := h.Err(); ended != nil {
 			return ended
 		}
@@ -172,7 +185,7 @@ func (c *candidate) campaign(ctx context.Context) error {
 	switch {
 	case failed != nil: // checked first, since it may match the errors below
 		return failed
-	case errors.Is(err, lock.ErrLost), errors.Is(err, lock.ErrReleased), errors.Is(err, lock.ErrHeld), errors.Is(err, lock.ErrUnavailable):
+	case isTemporary(err):
 		return nil
 	}
 	return err
@@ -181,23 +194,32 @@ func (c *candidate) campaign(ctx context.Context) error {
 // watch ends the process if lead runs for too long after its lock has ended. The caller
 // calls the returned function when lead has returned.
 func (c *candidate) watch(h *lock.Handle) func() {
-	returned := make(chan struct{})
-	go func() {
-		select {
-		case <-h.Context().Done():
-		case <-returned:
-			return
-		}
+	return c.whenOverdue(h.Context(), func() {
+		stacks := make([]byte, 1<<20)
+		stacks = stacks[:runtime.Stack(stacks, true)]
+		panic(fmt.Sprintf("leader: %q still running %v after its term ended (%v); exiting to avoid two leaders\n\n%s",
+			h.Name(), c.stopWithin, h.Err(), stacks))
+	})
+}
+
+// whenOverdue calls f once ctx has been over for stopWithin, unless the returned function is
+// called first. That function waits for a call of f.
+func (c *candidate) whenOverdue(ctx context.Context, f func()) func() {
+	returned, done := make(chan struct{}), make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
 		select {
 		case <-time.After(c.stopWithin):
-			stacks := make([]byte, 1<<20)
-			stacks = stacks[:runtime.Stack(stacks, true)]
-			panic(fmt.Sprintf("leader: %q still running %v after its term ended (%v); exiting to avoid two leaders\n\n%s",
-				c.name, c.stopWithin, h.Err(), stacks))
+			f()
 		case <-returned:
 		}
-	}()
-	return func() { close(returned) }
+		close(done)
+	})
+	return func() {
+		if !stop() {
+			close(returned)
+			<-done
+		}
+	}
 }
 
 // Of returns the leader of the election name, or nil if there is none. It is for status
