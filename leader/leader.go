@@ -228,7 +228,8 @@ func (c *candidate) whenOverdue(ctx context.Context, f func()) func() {
 // decide who may write. A leader whose lock was broken has Lost set.
 //
 // Owner is the leader's [lock.Owner]. On postgres:// and mysql:// it may be empty during the
-// first second of a term, and stays so unless the holder uses Run of a version that has [Watch].
+// first second of a term, and stays so unless the holder uses Run of a version that has [Watch],
+// or [Spread] with at most 64 names.
 //
 // Of returns the errors of [lock.Inspect]: lock.ErrUnsupported if the store does not know
 // holders.

@@ -41,7 +41,6 @@ type balancer struct {
 	countDue     time.Time
 	extraTried   time.Time
 	failed       time.Time // when a request last failed
-	afterOutage  delay
 	afterRollout delay
 }
 
@@ -129,9 +128,6 @@ func (b *balancer) recount(ctx context.Context) error {
 	if b.count.observe(max(1, len(m.peers.holders)), time.Now()) {
 		interval = pollInterval
 		changed = changed || before.interrupted || before.n != b.count.n
-		if before.interrupted && before.n == b.count.n {
-			b.afterOutage.start(reconnectTimeout)
-		}
 	}
 	b.countDue = time.Now().Add(interval)
 	if b.count.n == 0 || !changed && b.held() >= b.share() {
@@ -178,9 +174,6 @@ func (b *balancer) share() int {
 	return b.listed() / b.count.n
 }
 
-// isRecovering reports whether a free name may be one that a peer lost in an outage.
-func (b *balancer) isRecovering() bool { return b.count.interrupted || b.afterOutage.lasts() }
-
 // updateExtra gives up or tries for an extra lock.
 func (b *balancer) updateExtra(ctx context.Context) error {
 	remainder := b.listed() % b.count.n
@@ -203,7 +196,7 @@ func (b *balancer) wantsExtra() bool {
 		return true
 	case b.held() < b.share() || time.Since(b.extraTried) < interval:
 		return false
-	case b.isRecovering():
+	case b.count.isRecovering():
 		return len(b.search.lost) > 0
 	}
 	return b.count.seen == b.count.n && time.Since(b.count.grew) >= pollInterval
@@ -212,11 +205,11 @@ func (b *balancer) wantsExtra() bool {
 // take tries one batch of names, if some are missing. It returns the time of the next step.
 func (b *balancer) take(ctx context.Context) (time.Time, error) {
 	s, share := &b.search, b.share()
-	if b.afterRollout.lasts() && b.members.listsDiffer() && !b.isRecovering() {
+	if b.afterRollout.lasts() && b.members.listsDiffer() && !b.count.isRecovering() {
 		share = min(share, (b.listed()-1)/len(b.members.group.holders)+1)
 	}
 	missing := share - b.held()
-	if !b.isRecovering() && (missing <= 0 || !s.isFast()) {
+	if !b.count.isRecovering() && (missing <= 0 || !s.isFast()) {
 		s.lost = nil
 	}
 	switch {
@@ -226,7 +219,7 @@ func (b *balancer) take(ctx context.Context) (time.Time, error) {
 	case time.Now().Before(s.due):
 		return slices.MinFunc([]time.Time{s.due, b.countDue}, time.Time.Compare), nil
 	case len(s.queue) == 0:
-		s.beginPass(b.workers.without(b.names), b.isRecovering())
+		s.beginPass(b.workers.without(b.names), b.count.isRecovering())
 	}
 	taken, err := b.workers.take(ctx, s.batch(missing, b.held()), missing)
 	if len(taken) > 0 {

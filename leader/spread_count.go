@@ -18,6 +18,7 @@ type peerCount struct {
 	n           int       // 0 until the first count is accepted
 	grew        time.Time // when n last rose
 	interrupted bool      // the store failed, and no count was accepted since
+	afterOutage delay     // peers that still count may yet have to take their locks again
 
 	seen      int // the store's number
 	seenSince time.Time
@@ -38,6 +39,9 @@ func (c *peerCount) observe(seen int, now time.Time) bool {
 	if seen > c.n {
 		c.grew = now
 	}
+	if c.interrupted && seen == c.n {
+		c.afterOutage.start(reconnectTimeout)
+	}
 	c.n, c.interrupted, c.differs = seen, false, time.Time{}
 	return true
 }
@@ -46,13 +50,16 @@ func (c *peerCount) isReliable(stable, waited time.Duration) bool {
 	switch {
 	case c.n == 0:
 		return stable >= startDelay || waited >= maxDelay
-	case c.interrupted:
+	case c.isRecovering():
 		return c.seen == c.n || waited >= reconnectTimeout
 	case c.seen > c.n:
 		return stable >= growthDelay || waited >= maxDelay
 	}
 	return true
 }
+
+// isRecovering reports whether a free lock may be one that a peer lost in an outage.
+func (c *peerCount) isRecovering() bool { return c.interrupted || c.afterOutage.lasts() }
 
 // delay is a time during which a process leaves free names to others. It cannot be prolonged or
 // repeated at once, so that a stream of events leaves no name without a leader.
