@@ -20,20 +20,24 @@ type peerCount struct {
 	interrupted bool      // the store failed, and no count was accepted since
 	afterOutage delay     // peers that still count may yet have to take their locks again
 
-	seen      int // the store's number
-	seenSince time.Time
-	differs   time.Time // since when seen has not been n, or zero
+	seen   int // the store's number
+	seenAt time.Time
+	stable time.Duration // for how long seen has not changed
+	waited time.Duration // for how long seen has not been n
 }
 
 // observe takes the store's number, and reports whether n now equals it.
 func (c *peerCount) observe(seen int, now time.Time) bool {
+	passed := min(now.Sub(c.seenAt), pollInterval) // an outage does not count as waiting
+	if c.seen != c.n {
+		c.waited += passed
+	}
+	c.stable += passed
 	if seen != c.seen {
-		c.seen, c.seenSince = seen, now
+		c.stable = 0
 	}
-	if c.differs.IsZero() {
-		c.differs = now
-	}
-	if !c.isReliable(now.Sub(c.seenSince), now.Sub(c.differs)) {
+	c.seen, c.seenAt = seen, now
+	if !c.isReliable() {
 		return false
 	}
 	if seen > c.n {
@@ -42,18 +46,18 @@ func (c *peerCount) observe(seen int, now time.Time) bool {
 	if c.interrupted && seen == c.n {
 		c.afterOutage.start(reconnectTimeout)
 	}
-	c.n, c.interrupted, c.differs = seen, false, time.Time{}
+	c.n, c.interrupted, c.waited = seen, false, 0
 	return true
 }
 
-func (c *peerCount) isReliable(stable, waited time.Duration) bool {
+func (c *peerCount) isReliable() bool {
 	switch {
 	case c.n == 0:
-		return stable >= startDelay || waited >= maxDelay
+		return c.stable >= startDelay || c.waited >= maxDelay
 	case c.isRecovering():
-		return c.seen == c.n || waited >= reconnectTimeout
+		return c.seen == c.n || c.waited >= reconnectTimeout
 	case c.seen > c.n:
-		return stable >= growthDelay || waited >= maxDelay
+		return c.stable >= growthDelay || c.waited >= maxDelay
 	}
 	return true
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,22 +42,28 @@ func newWorkers(c *candidate, work workFunc, log *slog.Logger) *workers {
 
 // take tries all names at once, and starts workers for at most limit of them, which it returns.
 func (ws *workers) take(ctx context.Context, names []string, limit int) (taken []string, err error) {
-	handles, errs := make([]*lock.Handle, len(names)), make([]error, len(names))
-	var tries sync.WaitGroup
-	for i, name := range names {
-		tries.Go(func() { handles[i], errs[i] = ws.locker.TryAcquire(ctx, name, ws.opts...) })
+	type result struct {
+		name string
+		h    *lock.Handle
+		err  error
 	}
-	tries.Wait()
+	results := make(chan result)
+	for _, name := range names {
+		go func() {
+			h, err := ws.locker.TryAcquire(ctx, name, ws.opts...)
+			results <- result{name, h, err}
+		}()
+	}
 	var surplus lock.Handles
-	for i, name := range names {
-		switch {
-		case errs[i] == nil && len(taken) < limit && ctx.Err() == nil:
-			taken = append(taken, name)
-			ws.start(ctx, name, handles[i])
-		case errs[i] == nil:
-			surplus = append(surplus, handles[i])
-		case !errors.Is(errs[i], lock.ErrHeld) && (err == nil || isTemporary(err)):
-			err = errs[i]
+	for range names {
+		switch r := <-results; {
+		case r.err == nil && len(taken) < limit && ctx.Err() == nil:
+			taken = append(taken, r.name)
+			ws.start(ctx, r.name, r.h)
+		case r.err == nil:
+			surplus = append(surplus, r.h)
+		case !errors.Is(r.err, lock.ErrHeld) && (err == nil || isTemporary(err)):
+			err = r.err
 		}
 	}
 	optional.SkipMinHold(surplus)
