@@ -40,9 +40,11 @@ const (
 // Spread logs to the Locker's [lock.Logger], or else to [slog.Default].
 //
 // Spread returns only after all calls of work have. It returns nil when ctx has ended. An outage
-// does not end it, but the errors that end Run do. It returns lock.ErrInvalid for an empty list, an
-// empty or repeated name, or a group of more than 256 bytes, and lock.ErrUnsupported, before any
-// work, if the store cannot count the processes.
+// does not end it, but the errors that end Run do. As in Run, lock.ErrRefused does not stop work
+// whose lock is still held: Spread only logs it while it leads a name.
+//
+// Spread returns lock.ErrInvalid for an empty list, an empty or repeated name, or a group of more
+// than 256 bytes, and lock.ErrUnsupported, before any work, if the store cannot count the processes.
 func Spread(ctx context.Context, l lock.Locker, group string, names []string, work func(ctx context.Context, name string, t Term) error, opts ...Option) error {
 	if err := spread(ctx, l, group, slices.Sorted(slices.Values(names)), work, opts); err != nil {
 		return fmt.Errorf("spread %.64q: %w", group, err)

@@ -2,9 +2,12 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"time"
+
+	"github.com/interlock-go/lock"
 )
 
 // The rules of Spread. Processes with the same list are peers.
@@ -58,7 +61,7 @@ func (b *balancer) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		case err == nil:
-		case !isTemporary(err):
+		case !isTemporary(err) && !b.survivesRefusal(err):
 			return err
 		default:
 			if time.Since(b.failed) > time.Minute {
@@ -68,6 +71,12 @@ func (b *balancer) run(ctx context.Context) error {
 		}
 		b.sleep(ctx, due)
 	}
+}
+
+// survivesRefusal reports whether err is a refusal of a process that still leads. Held locks may
+// outlast a password or a right, and a leader in Run goes on too.
+func (b *balancer) survivesRefusal(err error) bool {
+	return errors.Is(err, lock.ErrRefused) && b.held() > 0
 }
 
 // sleep returns at the time due, or sooner if there is a reason for another step.

@@ -44,10 +44,11 @@ type group struct {
 // member is one process, and its connection to the store.
 type member struct {
 	*memory.Store
-	cut    atomic.Bool
-	claims atomic.Int64 // with reads
-	locker lock.Locker
-	cancel context.CancelFunc
+	cut     atomic.Bool
+	refused atomic.Bool  // its reads
+	claims  atomic.Int64 // with reads
+	locker  lock.Locker
+	cancel  context.CancelFunc
 }
 
 func (m *member) Do(ctx context.Context, claims []*driver.Claim) {
@@ -66,6 +67,9 @@ func (m *member) Inspect(ctx context.Context, name string) ([]driver.Entry, erro
 	m.claims.Add(1)
 	if m.cut.Load() {
 		return nil, driver.ErrUnavailable
+	}
+	if m.refused.Load() {
+		return nil, driver.ErrRefused
 	}
 	return m.Store.Inspect(ctx, name)
 }

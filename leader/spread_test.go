@@ -358,6 +358,26 @@ func TestSpread_LockerDefaults_DoNotKeepProcessInGroup(t *testing.T) {
 	})
 }
 
+// Some stores read through a new connection, and renew through an old one.
+func TestSpread_LoginRefused_EndsOnlyProcessWithoutNames(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.start(1, shards(3))
+		m := g.members[0]
+		m.refused.Store(true)
+		g.expectEven("the refusal", time.Minute, 3, 0)
+		if n := g.logged("cannot balance"); n != 1 {
+			t.Errorf("%d warnings, want 1", n)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := leader.Spread(ctx, m.locker, "other", []string{"a"}, func(context.Context, string, leader.Term) error { return nil })
+		if !errors.Is(err, lock.ErrRefused) {
+			t.Errorf("got %v, want ErrRefused", err)
+		}
+	})
+}
+
 func TestSpread_LockerCloses_ReturnsAfterWork(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		l := open(t, memory.NewStore())
