@@ -33,6 +33,12 @@ func TestStall_ManyLocksAreKept_Long(t *testing.T) {
 			}
 			l, setMode := openDistant(t, catalog.Named(name))
 			keepThroughStall(t, holdMany(t, l, locks), setMode)
+			began := time.Now()
+			err := l.Close() // it fails if it leaves any lock to expire
+			t.Logf("Close returned %v after %v", err, time.Since(began))
+			if slices.Contains([]string{"redis", "etcd", "postgres"}, name) { // the others need idle processors
+				must(t, err)
+			}
 		})
 	}
 }

@@ -17,11 +17,15 @@ const (
 	callSpacing = 500 * time.Microsecond
 	// idleYields is how often gather yields without a new request before it gives up.
 	idleYields = 32
+	// releaseShare is n if 1/n of the waiting releases may be under way. Release and Close wait for
+	// a few seconds only, however many locks there are.
+	releaseShare = 2
 )
 
 // canPipeline reports whether a call may begin beyond Limit.Calls. The shortest recent call stands
 // for the network, since longer ones also waited at the server. The server never gets more claims
-// at a time than in Limit.Calls full batches, and one more batch. b.mu is held.
+// at a time than in Limit.Calls full batches, and one more batch, unless many releases wait.
+// b.mu is held.
 func (b *lane) canPipeline() bool {
 	if len(b.inFlight) >= b.maxCalls || len(b.inFlight) >= b.limit.Calls*int(b.rtt.Min()/callSpacing) {
 		return false
@@ -30,7 +34,7 @@ func (b *lane) canPipeline() bool {
 	for _, c := range b.inFlight {
 		claims += len(c.requests)
 	}
-	return claims < b.limit.Calls*b.waiting.size[levelFull]
+	return claims < max(b.limit.Calls*b.waiting.size[levelFull], b.waiting.urgent[levelFull].len/releaseShare)
 }
 
 // gather waits a moment for more requests, until b.sent reaches enough, and returns the next call or
