@@ -127,14 +127,20 @@ func (l *locker) await(ctx context.Context, name string, s *settings) (*Handle, 
 	}
 	defer turn.Leave()
 	h, err := l.contend(ctx, name, s, turn, last)
-	switch {
-	case err != nil:
-	case s.others == driver.Any:
-		turn.SetLastErr(nil) // nothing keeps the next readers out
-	case s.others == 0 && turn.HasBlocked():
-		turn.SetLastErr(&HeldError{Name: name, Owner: h.owner})
+	if err == nil {
+		noteGrant(turn, h)
 	}
 	return h, err
+}
+
+// noteGrant tells the waiters behind h what keeps them out now.
+func noteGrant(turn *waitqueue.Queue, h *Handle) {
+	switch {
+	case h.others == driver.Any:
+		turn.SetLastErr(nil) // nothing keeps the next readers out
+	case h.others == 0 && turn.HasBlocked():
+		turn.SetLastErr(&HeldError{Name: h.name, Owner: h.owner})
+	}
 }
 
 // try asks the store once, or shares the answer of another goroutine that asked

@@ -10,14 +10,18 @@ import (
 	"time"
 )
 
-// Handles are the locks that All took, in the order of its names. Each has its own
+// Handles are the locks that All or TryAll took, in the order of its names. Each has its own
 // fencing token. The methods may be called from many goroutines at once.
 type Handles []*Handle
 
 // All waits until it holds the locks of all names. If it cannot have one, it releases the
-// others. It takes them in the order of their bytes, so callers of All never deadlock
-// with each other. They can if a caller already holds a lock, or acquires another one
-// later.
+// others, and MinHold does not apply to them.
+//
+// All acquires the first name in byte order, and then tries the others together. Before it waits
+// for a name, it releases every later one, so callers of All never deadlock with each other.
+// They can if a caller already holds a lock, or acquires another one later.
+//
+// If l wraps a Locker, All calls its Acquire for one name after the other, in byte order.
 //
 // opts apply to each lock, but MaxWait to all of them together.
 func All(ctx context.Context, l Locker, names []string, opts ...Option) (Handles, error) {
@@ -31,16 +35,29 @@ func All(ctx context.Context, l Locker, names []string, opts ...Option) (Handles
 		ctx = limited
 	}
 	for {
-		all := make(Handles, len(names))
-		err := all.take(ctx, l, names, order, opts)
-		switch {
-		case err == nil:
-			return all, nil
-		case errors.Is(err, ErrLost) && ctx.Err() == nil: // a lock was lost during the wait for the next
-			continue
+		m := multiLock{locker: l, names: names, order: order, opts: opts, wait: true}
+		hs, err := m.take(ctx)
+		if !errors.Is(err, ErrLost) || ctx.Err() != nil { // a loss before all are held starts over
+			return hs, err
 		}
-		return nil, err
 	}
+}
+
+// TryAll is like [All], but makes one attempt for each name. If it cannot have them all, it
+// releases the others, and returns the error of the first name in byte order that failed, such
+// as a [*HeldError].
+//
+// If several callers try the same free names at once, one of them succeeds. If their lists only
+// overlap, all of them may get ErrHeld.
+//
+// If l wraps a Locker, TryAll calls its TryAcquire for one name after the other, in byte order.
+func TryAll(ctx context.Context, l Locker, names []string, opts ...Option) (Handles, error) {
+	order, err := fixedOrder(ctx, l, names)
+	if err != nil {
+		return nil, fmt.Errorf("try all of %d locks: %w", len(names), err)
+	}
+	m := multiLock{locker: l, names: names, order: order, opts: opts}
+	return m.take(ctx)
 }
 
 // maxWaitOf returns the MaxWait in opts, or 0.
@@ -80,47 +97,6 @@ func fixedOrder(ctx context.Context, l Locker, names []string) ([]int, error) {
 	return order, nil
 }
 
-// take fills hs, or releases what it took. The loss of a lock ends the wait for the next.
-func (hs Handles) take(ctx context.Context, l Locker, names []string, order []int, opts []Option) error {
-	var taken Handles
-	defer func() {
-		if len(taken) < len(hs) {
-			taken.giveBack()
-		}
-	}()
-	for _, i := range order {
-		h, err := l.Acquire(ctx, names[i], opts...)
-		switch {
-		case err != nil:
-			return err
-		case h == nil || h.l == nil:
-			return fmt.Errorf("acquire %.64q: %w: the Locker returned no Handle", names[i], ErrInvalid)
-		}
-		taken, hs[i] = append(taken, h), h
-		joined, cancel := h.Join(ctx)
-		defer cancel()
-		ctx = joined //nolint:fatcontext // each wait ends with any lock taken before it
-	}
-	return nil
-}
-
-// giveBack releases the locks, and waits a moment for the store's answers: the caller, or
-// somebody whom it tells, may want one of them at once.
-func (hs Handles) giveBack() {
-	attempts := make([]*attempt, len(hs))
-	for i, h := range hs {
-		attempts[i] = h.giveUp()
-	}
-	moment := time.After(50 * time.Millisecond)
-	for _, a := range attempts {
-		select {
-		case <-a.done:
-		case <-moment:
-			return
-		}
-	}
-}
-
 // Err returns nil while all locks are held, and else the [Handle.Err] of the first that
 // is not.
 func (hs Handles) Err() error {
@@ -141,15 +117,43 @@ func (hs Handles) Join(ctx context.Context) (context.Context, context.CancelFunc
 	if len(hs) == 0 {
 		return (*Handle)(nil).Join(ctx)
 	}
-	cancels := make([]context.CancelFunc, len(hs))
-	for i, h := range hs {
-		ctx, cancels[i] = h.Join(ctx) //nolint:fatcontext // it ends with any of them
+	if ctx == nil {
+		ctx = context.Background()
 	}
-	return ctx, func() {
-		for _, cancel := range slices.Backward(cancels) {
-			cancel()
-		}
+	joined := joinLocks(handleContext{ctx, hs[len(hs)-1]})
+	for _, h := range hs {
+		joined.add(h)
 	}
+	return joined.ctx, joined.close
+}
+
+// joinedLocks has a Context that ends with any of its locks. A chain of [Handle.Join] would make
+// each look-up of a value pass all of them.
+type joinedLocks struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	stops  []func() bool
+}
+
+func joinLocks(parent context.Context) *joinedLocks {
+	ctx, cancel := context.WithCancelCause(parent)
+	return &joinedLocks{ctx: ctx, cancel: cancel}
+}
+
+func (j *joinedLocks) add(h *Handle) {
+	held := h.Context()
+	end := func() { j.cancel(context.Cause(held)) }
+	j.stops = append(j.stops, context.AfterFunc(held, end))
+	if held.Err() != nil {
+		end() // at once: AfterFunc uses another goroutine
+	}
+}
+
+func (j *joinedLocks) close() {
+	for _, stop := range j.stops {
+		stop()
+	}
+	j.cancel(context.Canceled)
 }
 
 // Release releases all locks at once, and joins the errors of [Handle.Release].

@@ -35,6 +35,11 @@ var exclusionChecks = []Check{
 		Rule: "If the store promises FIFO, clients get the lock in the order in which they began to wait.",
 		run:  fifo,
 	},
+	{
+		Name: "all-or-none", bound: manyCallsBound,
+		Rule: "All and TryAll take every name or none, and All holds no later name while it waits for one.",
+		run:  allOrNone,
+	},
 }
 
 func goroutinesExclude(ctx context.Context, t *T) error {
@@ -213,6 +218,32 @@ func fifo(ctx context.Context, t *T) error {
 				return timingf("waiter %d of %d got the lock when it was waiter %d's turn", got+1, waiters, want+1)
 			}
 		}
+	}
+	return nil
+}
+
+func allOrNone(ctx context.Context, t *T) error {
+	c, rival, prefix := t.open(), t.open(), t.name()
+	names := []string{prefix + "a", prefix + "b", prefix + "c", prefix + "d"}
+	blocker := rival.take(names[1])
+	_, err := lock.TryAll(ctx, c.Locker, names)
+	t.wantIs("TryAll of names of which one is held", err, lock.ErrHeld)
+	for _, name := range []string{names[0], names[2], names[3]} {
+		rival.free(rival.take(name))
+	}
+
+	var held lock.Handles
+	done := t.start(func() (err error) {
+		held, err = lock.All(ctx, c.Locker, names)
+		return err
+	})
+	t.pause(300 * time.Millisecond) // All usually waits by then; the rest holds either way
+	rival.free(rival.take(names[3]))
+	rival.free(blocker)
+	t.must(t.await("All, after the release of the held name", 3*opBound, done))
+	for i, name := range names {
+		rival.mustBeHeld(name, "All has returned it")
+		c.free(held[i])
 	}
 	return nil
 }

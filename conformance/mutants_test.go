@@ -108,7 +108,7 @@ var mutants = []mutant{
 	{"keeps no reader's MinHold", broken, map[string]string{"min-hold": "another got the lock"}},
 	{"renews whoever asks", broken, map[string]string{"theft-is-told": "hear that its entry was taken away", "do-tells-loss": "had not ended"}},
 	{"renewal takes the lock anew", broken, map[string]string{"acquire-after-theft": ""}},
-	{"is re-entrant by owner", broken, map[string]string{"same-owner-excludes": "the same owner label"}},
+	{"is re-entrant by owner", broken, map[string]string{"same-owner-excludes": "the same owner label", "all-or-none": "TryAll of names"}},
 	{"dead waiters block", broken, map[string]string{"dead-waiters": "behind three", "given-up-wait": "", "nothing-stays": "waiter", "given-up-wait-while-cut": ""}},
 	{"cuts names to 64 bytes", broken, map[string]string{"names-are-separate": "collides with another"}},
 	{"folds the case of names", broken, map[string]string{"names-are-separate": `"A" collides with another`}},

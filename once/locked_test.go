@@ -128,3 +128,36 @@ func TestDo_TokensOnRequest_JobGetsOne(t *testing.T) {
 		}), nil)
 	})
 }
+
+// watchedName is a store that notes a request for one name.
+type watchedName struct {
+	*memory.Store
+	name  string
+	asked atomic.Bool
+}
+
+func (s *watchedName) Do(ctx context.Context, claims []*driver.Claim) {
+	if claims[0].Name == s.name {
+		s.asked.Store(true)
+	}
+	time.Sleep(time.Millisecond)
+	s.Store.Do(ctx, claims)
+}
+
+// The holder of x may be another job that is about to try y.
+func TestLock_EarlierLockIsHeld_LaterOneIsNotTaken(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := &watchedName{Store: memory.NewStore(), name: "y"}
+		l, err := lock.New(s)
+		expect.OK(t, err)
+		defer l.Close()
+		_, err = l.TryAcquire(t.Context(), "x")
+		expect.OK(t, err)
+		opts := []lock.Option{once.Lock("x"), once.Lock("y"), lock.MaxWait(time.Second)}
+		wantErr(t, once.TryDo(t.Context(), l, "job", monday, succeed, opts...), lock.ErrHeld)
+		wantErr(t, once.Do(t.Context(), l, "job", monday, succeed, opts...), lock.ErrHeld)
+		if s.asked.Load() {
+			t.Error("the job asked for y without x")
+		}
+	})
+}

@@ -22,7 +22,7 @@ func newOption(name string, set func(*jobrun.Job) error) lock.Option {
 
 // Lock makes the job hold the exclusive lock name in addition to its own, so that jobs with
 // different names and schedules do not overlap. It may be given several times. The locks are
-// taken as by [lock.All], and the loss of any ends the job's ctx. Run.Token and
+// taken one by one in byte order, and the loss of any ends the job's ctx. Run.Token and
 // [lock.FromContext] stay those of the job's own lock. [lock.MaxHold] counts from the moment at
 // which the job has all locks.
 //

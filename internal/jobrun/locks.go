@@ -88,32 +88,22 @@ func (a *Attempt) take(ctx context.Context, names []string) (lock.Handles, error
 	opts := slices.Concat([]lock.Option{optional.NoMinHold()}, a.job.Options,
 		[]lock.Option{lock.Slots(1), optional.TokenIfAny(), optional.DeferMaxHold()})
 	if !a.job.Wait {
-		trying, stop := context.WithCancel(ctx)
-		defer stop()
-		return lock.All(trying, tryLocker{a.job.Locker, opts, stop}, names)
+		return lock.TryAll(ctx, orderedLocker{a.job.Locker}, names, opts...)
 	}
 	if limit := optional.MaxWaitOf(opts); limit > 0 {
 		opts = append(opts, lock.MaxWait(max(limit-a.waited, min(limit, minWait))))
 	}
 	began := time.Now()
 	defer func() { a.waited += time.Since(began) }()
-	return lock.All(ctx, a.job.Locker, names, opts...)
+	return lock.All(ctx, orderedLocker{a.job.Locker}, names, opts...)
 }
 
-// tryLocker makes lock.All try each lock once, with opts.
-type tryLocker struct {
-	lock.Locker
+// orderedLocker is a wrapper, so lock.All and lock.TryAll take one lock after the other. If they took
+// them together, two jobs could each get one of their common locks, and neither would run.
+type orderedLocker struct{ lock.Locker }
 
-	opts []lock.Option
-	stop context.CancelFunc // of All, which would begin again after a loss
-}
-
-func (l tryLocker) Acquire(ctx context.Context, name string, _ ...lock.Option) (*lock.Handle, error) {
-	h, err := Try(ctx, l.Locker, name, l.opts...)
-	if err != nil {
-		l.stop()
-	}
-	return h, err
+func (l orderedLocker) TryAcquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
+	return Try(ctx, l.Locker, name, opts...)
 }
 
 // Try is TryAcquire for a job's lock. It waits only for a holder that copies the job's record.
