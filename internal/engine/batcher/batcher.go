@@ -25,12 +25,22 @@ type Sharded interface {
 	ServerOf(name string) string
 }
 
+// MultiStep is a store that needs several round trips for some claims. A call lasts as long as its
+// slowest claim, so those get queues and limits of their own, as another server would.
+type MultiStep interface {
+	// IsMultiStep must not block.
+	IsMultiStep(c *driver.Claim) bool
+}
+
 // Batcher sends claims to one store. Its methods may be called from many goroutines at once.
 type Batcher struct {
 	common  *lane   // for names without a known server
 	sharded Sharded // nil if the store is not
 	newLane func() *lane
 	lanes   sync.Map // *lane by the key of its server
+
+	multiStep     MultiStep // nil if the store is not
+	multiStepLane *lane
 }
 
 // Request is one claim on its way to the store and back.
@@ -63,12 +73,19 @@ func New(life context.Context, store driver.Store, t driver.Traits, limit Limit,
 	b := &Batcher{newLane: func() *lane { return newLane(life, store, t, limit, orphan) }}
 	b.common = b.newLane()
 	b.sharded, _ = store.(Sharded)
+	if m, ok := store.(MultiStep); ok {
+		b.multiStep, b.multiStepLane = m, b.newLane()
+	}
 	return b
 }
 
 // Send queues requests for the next calls, and does not wait.
 func (b *Batcher) Send(requests ...*Request) {
-	if b.sharded == nil {
+	if len(requests) == 1 {
+		b.laneOf(requests[0]).send(requests...)
+		return
+	}
+	if b.sharded == nil && b.multiStep == nil {
 		b.common.send(requests...)
 		return
 	}
@@ -97,6 +114,9 @@ func (b *Batcher) DoInline(ctx, quit context.Context, r *Request) bool {
 }
 
 func (b *Batcher) laneOf(r *Request) *lane {
+	if b.multiStep != nil && b.multiStep.IsMultiStep(&r.Claim) {
+		return b.multiStepLane
+	}
 	if b.sharded == nil {
 		return b.common
 	}
