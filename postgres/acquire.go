@@ -1,11 +1,6 @@
 package postgres
 
 import (
-	"context"
-	"errors"
-	"strconv"
-	"time"
-
 	"github.com/interlock-go/lock/driver"
 )
 
@@ -47,89 +42,67 @@ func (st *store) skipsTry(c *driver.Claim) bool {
 	return true
 }
 
-// planAcquire chooses the statement that locks. With joined, the session already has the
-// lock for another reader. s.mu is held.
-func (cs *claimState) planAcquire(joined bool) {
-	switch {
-	case joined:
-		cs.op = opJoinShared
-	case cs.shared:
-		cs.op = opTryShared
-	case cs.fenced:
-		cs.op = opTryFenced
+// planAcquire reports whether a try must be sent for the claim, and chooses its statement. If full
+// is not nil no locks can be taken. s.mu is held.
+func (cs *claimState) planAcquire(full error) bool {
+	if cs.phase != claimNew && cs.phase != claimBlocked {
+		return false
+	}
+	switch rival := cs.rival(); {
+	case rival != nil && rival.phase != claimHeld:
+		cs.setPhase(claimBlocked)
+	case rival != nil:
+		if rival.key == cs.key {
+			cs.holder, cs.holderTTL = rival.owner, cs.s.ttl
+		}
+		cs.setPhase(claimGone)
+	case full != nil:
+		cs.err = full
+		cs.setPhase(claimGone)
 	default:
 		cs.op = opTry
+		if cs.shared {
+			cs.op = opTryShared
+		} else if cs.fenced {
+			cs.op = opTryFenced
+		}
+		cs.setPhase(claimTaking)
 	}
+	return cs.phase == claimTaking
+}
+
+// rival returns a claim on the same session that keeps cs from a try, or nil: the server would grant
+// the lock, or the queue's, to the session again. A holder is preferred, since it decides the
+// answer. s.mu is held.
+func (cs *claimState) rival() (rival *claimState) {
+	for _, key := range [...]int64{cs.key, cs.queueKey} {
+		for other := cs.s.locks[key]; other != nil && other.excludes(cs); other = other.nextReader {
+			if other.phase == claimHeld {
+				return other
+			}
+			rival = other
+		}
+	}
+	for _, earlier := range cs.s.blocked { // newcomers must not starve these
+		if earlier == cs {
+			break
+		}
+		if earlier.excludes(cs) || cs.excludes(earlier) {
+			return earlier
+		}
+	}
+	return rival
+}
+
+// excludes reports whether a try for other may not be sent while cs is at the server. s.mu is held.
+func (cs *claimState) excludes(other *claimState) bool {
+	if cs.key == other.key {
+		return !cs.shared || !other.shared || cs.phase == claimUndoing
+	}
+	return cs.key == other.queueKey
 }
 
 // grant sets the answer for a claim that has its lock. s.mu is held.
 func (cs *claimState) grant(c *driver.Claim) {
 	c.Answer = driver.Answer{State: driver.Granted, Token: cs.token, From: cs.s.confirmed}
-}
-
-// setHolderTTLs sets Left for locks of other sessions: how long these outlive their holders.
-func (s *session) setHolderTTLs(ctx context.Context, claims []*driver.Claim) {
-	keys := make([]int64, len(claims))
-	for i, c := range claims {
-		keys[i] = lockKey(s.st.o.Prefix, c.Name)
-	}
-	table, _ := s.lookUp(ctx, keys) // it is only information for people
-	for i, c := range claims {
-		c.Left = table.locks[keys[i]].ttl
-	}
-}
-
-// initialQuota is how many locks a new session may take before it checks the server's lock
-// table.
-const initialQuota = 4
-
-// quotaMaxAge is how long a session relies on a check of the lock table. After that, others may
-// have used the entries that it has freed.
-const quotaMaxAge = 100 * time.Millisecond
-
-// reserveQuota checks whether the server's lock table has room for the claims, if the session
-// has used up its last share.
-func (s *session) reserveQuota(ctx context.Context, claims []*driver.Claim) error {
-	n := 0
-	for _, c := range claims {
-		if c.Op == driver.Take {
-			n++
-		}
-	}
-	s.mu.Lock()
-	if s.quota > s.maxQuota && !isRecent(s.quotaChecked, quotaMaxAge) {
-		s.quota = s.maxQuota
-	}
-	enough := n == 0 || s.quota >= n
-	s.mu.Unlock()
-	if enough {
-		return nil
-	}
-	left, err := s.value(ctx, lockQuota, strconv.Itoa(n))
-	if err != nil {
-		return err
-	}
-	more, err := strconv.Atoi(left)
-	if err != nil || more < n {
-		return errors.Join(errLockTableFull, err)
-	}
-	s.mu.Lock()
-	s.quota, s.quotaChecked = more, driver.Now()
-	s.mu.Unlock()
-	return nil
-}
-
-// quotaToRecheck returns for how many locks a batch of releases should check the lock table, or 0.
-// Their callers may be back at once, and would otherwise spend a round trip on it. s.mu is held.
-func (s *session) quotaToRecheck(releases int) int {
-	if releases < 2 || s.quota+releases <= s.maxQuota || s.quotaChecked.IsZero() || isRecent(s.quotaChecked, quotaMaxAge/2) {
-		return 0
-	}
-	return s.lockCount
-}
-
-// confirmQuota takes the answer to such a check. s.mu is held.
-func (s *session) confirmQuota(left string) {
-	more, _ := strconv.Atoi(left)
-	s.quota, s.quotaChecked = min(s.quota, more), driver.Now()
 }

@@ -106,7 +106,7 @@ func TestSecondFreeFreesNothingElse(t *testing.T) {
 	admin, st := poolOf(t, s.URL()), storeOn(t, url, Options{})
 	other, first, second := expect.Take(t, st, "other"), expect.Take(t, st, "n"), expect.NewClaim(st, "n")
 	on := first.Data.(*claimState).s
-	on.abandon() // no ping may get in the way of the free
+	expect.Free(t, expect.Take(t, st, "prepared")) // no call is sent behind a statement that is not prepared
 	must(t, on.ping(t.Context()))
 	p.SetMode(faultproxy.HoldReplies)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -116,7 +116,7 @@ func TestSecondFreeFreesNothingElse(t *testing.T) {
 	}
 	taken, freed := make(chan error, 1), make(chan error, 1)
 	go func() { taken <- second.Take(t.Context()) }()
-	within(t, 15*time.Second, "the Take is next in line for the session", func() bool { return len(on.pipeline.gate) > 0 })
+	within(t, 15*time.Second, "the Take waits for that answer", func() bool { return on.countBlocked() > 0 })
 	go func() { freed <- first.Free(t.Context()) }()
 	time.Sleep(50 * time.Millisecond) // nothing shows that the free waits behind it
 	p.SetMode(faultproxy.Pass)
@@ -292,7 +292,7 @@ func TestTimeOutRacesGrant(t *testing.T) {
 			late++
 		}
 		a.cleanUp(err != nil)
-		seat.endWait()
+		a.end()
 		seat.leave()
 		must(t, <-freed)
 		within(t, 15*time.Second, "nobody has the lock", func() bool {

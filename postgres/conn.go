@@ -48,26 +48,23 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 		_ = s.conn.Close()
 		return nil, classifyError(err)
 	}
-	s.front, s.pg = hijacked.Frontend, nil
-	s.x = s.newExchange()
-	s.out = s.x
+	s.front, s.writer, s.out = hijacked.Frontend, hijacked.Conn, s.newExchange()
 	stopUnlessOn(s.server, older)
 	st.observeServer(s.server, s.timeline)
 	s.conn.takeOver(s.onAsyncMessage)
 	go s.keepAliveLoop()
-	return s, nil
+	return s.session, nil
 }
 
 // dialSession returns a session with the first suitable server, or with the one at the address
 // only. Behind a pooler the session is not configured yet: if the pooler shares its server
 // connections, other clients would inherit the settings.
-func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string) (*session, error) {
+func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string) (*pendingSession, error) {
 	mark := rand.Text()
-	s := &session{
+	s := &pendingSession{session: &session{
 		st: st, ttl: ttl, mark: mark, quota: initialQuota, prepared: make(map[string]bool), locks: make(map[int64]*claimState),
-		turn: make(chan struct{}, 1), pipeline: pipeline{gate: make(chan struct{}, 1)},
-		done: make(chan struct{}), terminated: make(chan struct{}),
-	}
+		sender: make(chan struct{}, 1), done: make(chan struct{}), terminated: make(chan struct{}),
+	}}
 	var refused error
 	_, err := st.dial(ctx, dialOptions{ttl: ttl, only: only, onConn: func(w *conn) { s.conn = w }, validate: func(ctx context.Context, c *pgconn.PgConn) error {
 		s.pg = c

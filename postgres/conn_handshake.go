@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/interlock-go/lock/driver"
 )
 
@@ -18,8 +20,15 @@ type capabilities struct {
 	verifyLSN   bool  // see emitVerifiedLSN
 }
 
+// pendingSession is a session while pgconn still has its connection.
+type pendingSession struct {
+	*session
+	pg       *pgconn.PgConn
+	timeline string // of the WAL, in hexadecimal
+}
+
 // handshake finds out what the server is and can do.
-func (s *session) handshake(ctx context.Context) error {
+func (s *pendingSession) handshake(ctx context.Context) error {
 	if err := checkProduct(s.pg.ParameterStatus); err != nil {
 		return err
 	}
@@ -46,15 +55,15 @@ func (s *session) handshake(ctx context.Context) error {
 		s.caps.fencing = driver.FencingDurable
 	}
 	s.caps.verifyLSN = string(row[7]) == "t"
-	s.pid, s.timeline, s.database = string(row[2]), string(row[3]), string(row[4])
+	s.pid, s.timeline = string(row[2]), string(row[3])
 	s.pooled = s.pid != strconv.FormatUint(uint64(s.pg.PID()), 10) // a pooler does not tell the real process id
-	s.server, s.livenessKey = string(row[5]), newLivenessKey(s.database)
+	s.server, s.livenessKey = string(row[5]), newLivenessKey(string(row[4]))
 	s.maxQuota, _ = strconv.Atoi(string(row[6]))
 	return nil
 }
 
 // configure marks a new connection as the Locker's session, and sets its timeouts.
-func (s *session) configure(ctx context.Context) error {
+func (s *pendingSession) configure(ctx context.Context) error {
 	row, err := queryRow(ctx, s.pg, fmt.Sprintf("SELECT set_config('%s', '%s', false), pg_advisory_lock(%d, %d)", markSetting, s.mark, s.livenessKey>>31, s.livenessKey&(1<<31-1))+" WHERE coalesce(current_setting('"+markSetting+"', true), '') = ''")
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ const (
 // configurePooled configures a session. Unless that is proven, it first checks that a lock ends
 // with the connection that took it, and not earlier. That is so only if the pooler keeps a
 // session for each client. The check gives up s, and another session is returned.
-func (st *store) configurePooled(ctx context.Context, s *session) (*session, error) {
+func (st *store) configurePooled(ctx context.Context, s *pendingSession) (*pendingSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout+2*requestTimeout)
 	defer cancel()
 	has := 0
@@ -70,7 +70,7 @@ func (st *store) configurePooled(ctx context.Context, s *session) (*session, err
 // probePooler takes a lock on s, closes s, and returns another session once the lock is
 // gone. reset reports whether the server's process still exists, so that the pooler has
 // reset it.
-func (st *store) probePooler(ctx context.Context, s *session) (next *session, reset bool, err error) {
+func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pendingSession, reset bool, err error) {
 	key := strconv.FormatInt(rand.Int64(), 10)
 	locked := fmt.Sprintf(`FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1
 		AND classid::bigint = (%s::bigint >> 32) & 4294967295 AND objid::bigint = %[1]s::bigint & 4294967295`, key)

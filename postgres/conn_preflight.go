@@ -34,7 +34,7 @@ const (
 
 // preflight checks, on the first session, what later statements will need. If only tokens
 // cannot work, it lowers the session's capabilities.
-func (s *session) preflight(ctx context.Context) error {
+func (s *pendingSession) preflight(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
 	row, err := queryRow(ctx, s.pg, checkLockFunctions+"; SELECT pid FROM pg_lock_status() WHERE locktype = 'advisory' AND pid = pg_backend_pid()")

@@ -133,10 +133,7 @@ func TestStatementsElsewhereDoNothing(t *testing.T) {
 // takeAlone has a statement take the hold's lock.
 func (cs *claimState) takeAlone(t testing.TB, s *session) error {
 	t.Helper()
-	must(t, s.enter(t.Context()))
-	cs.planAcquire(false)
-	s.writeLocks([]*claimState{cs})
-	return s.run(t.Context(), func(*session, error) {})
+	return s.changeLocks(t.Context(), []*driver.Claim{{Data: cs}})
 }
 
 // silent accepts connections, and never says a word.

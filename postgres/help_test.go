@@ -96,17 +96,17 @@ func withStore(t testing.TB, url string, opts ...lock.SetupOption) (lock.Locker,
 	return l, st
 }
 
-// awaitTickets waits until n claims of the store wait for locks.
-func awaitTickets(t testing.TB, st *store, n int) {
+// awaitWaiting waits until n claims of the store wait for locks.
+func awaitWaiting(t testing.TB, st *store, n int) {
 	t.Helper()
 	within(t, 15*time.Second, fmt.Sprintf("%d claims wait", n), func() bool {
 		st.waiters.mu.Lock()
 		defer st.waiters.mu.Unlock()
-		tickets := 0
+		entries := 0
 		for _, w := range st.waiters.active {
-			tickets += len(w.tickets)
+			entries += len(w.entries)
 		}
-		return tickets == n
+		return entries == n
 	})
 }
 
@@ -144,11 +144,18 @@ func isLock(number string) string {
 	return "l.locktype = 'advisory' AND l.granted AND " + matchesKey(number) + " AND l.database = " + thisDatabase
 }
 
-// attemptOn returns an attempt for the lock "n" that has the session's turn.
+// attemptOn returns an attempt for the lock "n" that is the session's sender.
 func attemptOn(t testing.TB, s *session, fenced bool) *attempt {
 	t.Helper()
 	must(t, s.enter(t.Context()))
 	w := &waiter{st: s.st, request: request{key: lockKey(defaultPrefix, "n"), ttl: s.ttl, fenced: fenced}}
-	s.beginWait(w.key, false)
-	return &attempt{waiter: w, s: s, seen: new(holderHistory)}
+	a := &attempt{waiter: w, s: s, seen: new(holderHistory)}
+	a.begin()
+	return a
+}
+
+func (s *session) countBlocked() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.blocked)
 }

@@ -62,44 +62,74 @@ func decodeLabel(key int64, numbers []int64, e *driver.Entry) {
 	label.Decode(strconv.FormatInt(key, 10), b[:], e)
 }
 
-// publishLabel shows the label of a granted claim that asks for it. A failure does not affect the
-// lock. If ctx ends before the session's turn comes, the next renewal publishes it.
-func (s *session) publishLabel(ctx context.Context, c *driver.Claim) {
-	if !c.Publish || c.Others > 0 || c.State != driver.Granted {
+// publishLabels shows the labels of the granted claims that ask for one. A failure does not affect
+// their locks. What is not sent now is sent with the next renewal.
+func (s *session) publishLabels(ctx context.Context, claims []*driver.Claim) {
+	labels, entries := s.unpublishedLabels(claims)
+	if len(labels) == 0 || len(labels) > 1 && s.reserveQuota(ctx, entries) != nil { // one label cannot fill the lock table
 		return
 	}
-	cs := c.Data.(*claimState)
-	if cs.published.Load() || s.enter(ctx) != nil {
-		return
+	var sent []*claimState
+	write := func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		var numbers []int64
+		for cs, own := range labels {
+			if cs.phase == claimHeld && !cs.published {
+				cs.published = true
+				cs.setLabel(own)
+				sent, numbers = append(sent, cs), append(numbers, own...)
+			}
+		}
+		if len(sent) > 0 {
+			s.write(lockLabel, array(numbers...))
+		}
+		return len(sent) > 0
 	}
-	numbers := labelNumbers(cs.key, c)
-	s.mu.Lock()
-	due := cs.held && !cs.published.Swap(true)
-	if due {
-		s.alone, s.quota = false, s.quota-len(numbers)
-	}
-	s.mu.Unlock()
-	if !due {
-		s.leave()
-		return
-	}
-	cs.label = array(numbers...)
-	s.write(lockLabel, cs.label)
-	_ = s.run(ctx, func(_ *session, err error) {
-		if isUnusable(err) {
-			cs.label = ""
+	_ = s.submit(ctx, entries*numberSize, write, func(s *session, x *exchange) {
+		if isUnusable(x.err) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			for _, cs := range sent {
+				cs.setLabel(nil)
+			}
 		}
 	})
 }
 
-// writeUnlockLabels follows the statements that unlock for states, so that no reader sees a
-// resigning leader without its label.
-func (s *session) writeUnlockLabels(states []*claimState) {
-	guarded := s.out.guarded
-	for _, cs := range states {
-		if cs.label != "" && cs.op <= opHandOff {
-			s.write(unlockLabel, cs.label)
+// unpublishedLabels returns the numbers of the labels that are due, and how many they are.
+func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimState][]int64, entries int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range claims {
+		if !c.Publish || c.Others > 0 || c.Op == driver.Free || c.State != driver.Granted {
+			continue
+		}
+		if cs := c.Data.(*claimState); !cs.published {
+			if labels == nil {
+				labels = make(map[*claimState][]int64)
+			}
+			labels[cs] = labelNumbers(cs.key, c)
+			entries += len(labels[cs])
 		}
 	}
-	s.out.guarded = guarded
+	return labels, entries
+}
+
+// setLabel also charges the numbers to the session's quota. s.mu is held.
+func (cs *claimState) setLabel(numbers []int64) {
+	cs.s.quota += len(cs.label) - len(numbers)
+	cs.label = numbers
+}
+
+// writeUnlockLabels follows the statements that unlock for states, so that no reader sees a
+// resigning leader without its label. s.mu is held.
+func (s *session) writeUnlockLabels(states []*claimState) {
+	var numbers []int64
+	for _, cs := range states {
+		numbers = append(numbers, cs.label...)
+	}
+	if len(numbers) > 0 {
+		s.write(unlockLabel, array(numbers...))
+	}
 }

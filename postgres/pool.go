@@ -36,7 +36,6 @@ type poolEntry struct {
 	role      sessionRole
 	users     int // claims, waiters and queries
 	idleSince driver.Instant
-	draining  bool // it gets no new users, and ends after the last
 }
 
 // sessionPool owns all sessions of a store. For each TTL at most one shared session takes
@@ -50,7 +49,7 @@ type sessionPool struct {
 	dials    map[time.Duration]*pendingDial // at most one for each TTL
 	entering map[time.Duration]int          // callers that wait for a shared session
 	failed   driver.Instant                 // when a dial last failed
-	changed  chan struct{}                  // closed when a session becomes available or a dial ends; nil if nobody listens
+	changed  signal                         // a session has become available, or a dial has ended
 	closed   bool
 
 	limit     int            // of the sessions that are not shared: see pool_limit.go
@@ -92,14 +91,15 @@ func (p *sessionPool) available(s *session, ttl time.Duration) bool {
 	if s.ttl != ttl || s.role == roleWaiting {
 		return false
 	}
-	if !s.draining && !s.isUsable() {
+	if s.isOpen() && s.age() >= s.ttl*2/3 {
 		p.drain(s)
 	}
-	return !s.draining
+	return s.isOpen()
 }
 
 func (p *sessionPool) drain(s *session) {
-	if s.draining = true; s.users == 0 {
+	s.setState(sessionDraining)
+	if s.users == 0 {
 		p.st.bg.Go(func() { s.end(errClosed) })
 	}
 }
@@ -133,7 +133,7 @@ func (p *sessionPool) enter(ctx context.Context, ttl time.Duration) (*session, e
 		if err != nil {
 			return nil, err
 		}
-		changed := p.nextChange()
+		changed := p.changed.next()
 		p.mu.Unlock()
 		select {
 		case <-changed:
@@ -167,7 +167,7 @@ func (p *sessionPool) dial(ttl time.Duration) (*pendingDial, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		delete(p.dials, ttl)
-		p.notify()
+		p.changed.notify()
 		if err == nil {
 			err = classifyError(s.err())
 		}
@@ -190,7 +190,7 @@ func (p *sessionPool) admit(ttl time.Duration) error {
 		kept[other] = true
 	}
 	for _, s := range p.sessions {
-		if s.role == roleShared && s.users > 0 && !s.draining {
+		if s.role == roleShared && s.users > 0 && s.isOpen() {
 			kept[s.ttl] = true
 		}
 	}
@@ -199,7 +199,7 @@ func (p *sessionPool) admit(ttl time.Duration) error {
 	}
 	for _, s := range p.sessions {
 		switch {
-		case s.users > 0 || s.draining || s.ttl == ttl:
+		case s.users > 0 || !s.isOpen() || s.ttl == ttl:
 		case kept[s.ttl] || len(kept) == maxTTLs:
 			p.drain(s)
 		default:
@@ -209,27 +209,13 @@ func (p *sessionPool) admit(ttl time.Duration) error {
 	return nil
 }
 
-func (p *sessionPool) nextChange() <-chan struct{} {
-	if p.changed == nil {
-		p.changed = make(chan struct{})
-	}
-	return p.changed
-}
-
-func (p *sessionPool) notify() {
-	if p.changed != nil {
-		close(p.changed)
-		p.changed = nil
-	}
-}
-
 // join counts n more claims on a session that the caller uses.
 func (p *sessionPool) join(s *session, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s.users += n; s.role == roleWaiting {
 		s.role = roleGranted
-		p.notify()
+		p.changed.notify()
 	}
 }
 
@@ -242,8 +228,8 @@ func (p *sessionPool) leave(s *session) {
 	}
 	s.idleSince = driver.Now()
 	s.role = roleShared
-	p.notify()
-	if s.draining {
+	p.changed.notify()
+	if !s.isOpen() {
 		p.drain(s)
 	}
 }
@@ -265,12 +251,14 @@ func (p *sessionPool) holderOf(key int64) localHolder {
 	for _, s := range p.sessions {
 		s.mu.Lock()
 		cs := s.locks[key]
-		has := cs != nil && cs.held
+		for cs != nil && !cs.hasLock() {
+			cs = cs.nextReader
+		}
 		s.mu.Unlock()
-		if has {
+		if cs != nil {
 			holder := localHolder{owner: cs.owner, livenessKey: s.livenessKey, ttl: s.ttl}
 			if s.users == 1 && !cs.shared {
-				holder.released = p.nextChange()
+				holder.released = p.changed.next()
 			}
 			return holder
 		}
@@ -286,10 +274,10 @@ func (p *sessionPool) expire(s *session) {
 	if p.limit == 0 {
 		least = 2 * maxPause // until then a waiter would take its end for a broken connection
 	}
-	if s.users > 0 || s.draining || s.idleSince.IsZero() || isRecent(s.idleSince, least) {
+	if s.users > 0 || !s.isOpen() || s.idleSince.IsZero() || isRecent(s.idleSince, least) {
 		return
 	}
-	spare := slices.ContainsFunc(p.sessions, func(other *session) bool { return other != s && other.ttl == s.ttl && !other.draining })
+	spare := slices.ContainsFunc(p.sessions, func(other *session) bool { return other != s && other.ttl == s.ttl && other.isOpen() })
 	if spare || !isRecent(s.idleSince, maxIdle) {
 		p.drain(s)
 	}
@@ -300,7 +288,7 @@ func (p *sessionPool) remove(s *session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sessions = slices.DeleteFunc(p.sessions, func(other *session) bool { return other == s })
-	p.notify()
+	p.changed.notify()
 }
 
 func (p *sessionPool) all() []*session {
@@ -314,12 +302,12 @@ func (p *sessionPool) close() {
 	p.mu.Lock()
 	p.closed = true
 	for _, s := range p.sessions {
-		s.draining = true
+		s.setState(sessionDraining)
 	}
 	p.mu.Unlock()
 	for _, s := range p.all() {
 		if s.hasLocks() {
-			s.abandon()
+			s.setState(sessionAbandoned)
 		} else {
 			s.end(errClosed)
 		}

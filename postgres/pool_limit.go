@@ -65,7 +65,7 @@ func (p *sessionPool) dedicate(ttl time.Duration, onlyWaiter bool) (*session, <-
 	}
 	if mayGrow || mayHaveOnly && available == 0 && !scarce {
 		if _, err := p.dial(ttl); err == nil { // otherwise the waiter polls, and that meets the same error
-			return nil, p.nextChange()
+			return nil, p.changed.next()
 		}
 	}
 	return nil, nil

@@ -26,22 +26,44 @@ const (
 	terminateWait = 500 * time.Millisecond
 )
 
-// planRelease chooses the statement that unlocks. Only the last reader on a session unlocks
-// at the server. s.mu is held.
+// planRelease chooses the statement that unlocks a held lock. s.mu is held.
 func (cs *claimState) planRelease() {
-	cs.releasing, cs.op = true, opUnlock
-	if !cs.shared {
-		if cs.waited {
-			cs.op, cs.waited = opHandOff, false // only once: it fails if the lock table is full
+	cs.setPhase(claimReleasing)
+	switch {
+	case cs.shared && (cs.uncounted || cs.passCount()):
+		cs.op = opLeaveShared
+	case cs.shared:
+		cs.op = opUnlockShared
+	case cs.waited:
+		cs.op = opHandOff
+	default:
+		cs.op = opUnlock
+	}
+}
+
+// passCount gives a reader's count to an uncounted reader, and reports whether there is one.
+func (cs *claimState) passCount() bool {
+	for other := cs.s.locks[cs.key]; other != nil; other = other.nextReader {
+		if other.phase == claimHeld && other.uncounted {
+			other.uncounted = false
+			return true
 		}
+	}
+	return false
+}
+
+// settle ends a claim that was refused or released, or has failed. Only the last claim of a lock
+// may undo a doubt: before, an unlock too many would take the lock from a reader. s.mu is held.
+func (cs *claimState) settle() {
+	if !cs.inDoubt || cs.s.locks[cs.key] != cs || cs.nextReader != nil {
+		cs.setPhase(claimGone)
 		return
 	}
-	cs.op = opUnlockShared
-	for other := cs.s.locks[cs.key]; other != nil; other = other.nextReader {
-		if other.held && !other.releasing {
-			cs.op = opLeaveShared
-		}
+	cs.op = opUnlock
+	if cs.shared {
+		cs.op = opUnlockAllShared
 	}
+	cs.setPhase(claimUndoing)
 }
 
 func (ws *waiters) recordPassed(key int64) {
@@ -64,7 +86,7 @@ func (ws *waiters) linger() {
 func (s *session) terminateBackend(keys string) {
 	defer close(s.terminated)
 	retry := backoff.Exponential{Min: 10 * time.Millisecond, Max: time.Second}
-	for !s.ended.Add(s.ttl + time.Second).Reached(driver.Now()) {
+	for expiry := driver.Now().Add(s.ttl + time.Second); !expiry.Reached(driver.Now()); {
 		if n, err := s.st.requestTermination(s, keys); err == nil && n == "0" {
 			break
 		}
@@ -74,9 +96,7 @@ func (s *session) terminateBackend(keys string) {
 			return
 		}
 	}
-	s.mu.Lock()
-	s.locksFreed = true
-	s.mu.Unlock()
+	s.setState(sessionFreed)
 }
 
 // requestTermination ends the server's process of a session, and returns "0" once its locks are free. If no

@@ -30,9 +30,7 @@ func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
 	on := func(c *driver.Claim) *session { return c.Data.(*claimState).s }
 	sessionpool.Each(claims, on, func(s *session, cs []*driver.Claim) {
 		s.renew(ctx, cs)
-		for _, c := range cs {
-			s.publishLabel(ctx, c)
-		}
+		s.publishLabels(ctx, cs)
 	})
 }
 
@@ -47,7 +45,7 @@ func (s *session) renew(ctx context.Context, claims []*driver.Claim) {
 			c.Answer = driver.Answer{State: driver.Gone, Err: fmt.Errorf("%w: %w", driver.ErrSessionEnded, s.cause)}
 		case err != nil:
 			c.Answer = driver.Answer{Err: err}
-		case !cs.held:
+		case !cs.hasLock():
 			c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 		default:
 			cs.grant(c)
@@ -55,23 +53,19 @@ func (s *session) renew(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// ping pings the server, which restarts the session's timeout. It sends nothing if another ping
-// was sent and answered while it waited.
+// ping pings the server, which restarts the session's timeout. It sends nothing if another statement
+// was sent and has confirmed the session while it waited.
 func (s *session) ping(ctx context.Context) error {
 	began := driver.Now()
-	write := func() bool {
+	return s.submit(ctx, 0, func() bool {
 		s.mu.Lock()
-		answered := !s.pinged.IsZero() && began.Sub(s.pinged) < 0
+		due := began.Sub(s.confirmed) >= 0
 		s.mu.Unlock()
-		return !answered && s.writeQuery(ping, s.timeoutSetting(), millis(s.ttl))
-	}
-	return s.submit(ctx, nil, 0, write, func(s *session, err error) {
-		if err == nil {
-			s.mu.Lock()
-			s.pinged = s.x.sent
-			s.mu.Unlock()
+		if due {
+			s.write(ping, s.timeoutSetting(), millis(s.ttl))
 		}
-	})
+		return due
+	}, nil)
 }
 
 func (s *session) timeoutSetting() string {
@@ -88,7 +82,7 @@ func (s *session) tick() time.Duration { return min(s.ttl/10, maxTick) }
 // locks go to another one. The session's own locks are safe for as long as they are
 // trusted. Ticks are counted, not time: on an overloaded machine both the ticks and the
 // reading of answers are late. s.mu is held.
-func (s *session) silent() bool { return s.busy && s.ticks > 5 }
+func (s *session) silent() bool { return len(s.pipeline) > 0 && s.pipeline[0].ticks > 5 }
 
 func (s *session) isSilent() bool {
 	s.mu.Lock()
@@ -109,23 +103,28 @@ func (s *session) keepAliveLoop() {
 		case <-tick.C:
 		}
 		s.mu.Lock()
-		s.ticks++
-		silent, alone, busy, queued, abandoned := s.silent(), s.alone, s.busy, s.queued, s.abandoned
-		s.retired = s.retired || silent
+		if len(s.pipeline) > 0 {
+			s.pipeline[0].ticks++
+		}
+		silent, holds, abandoned := s.silent(), s.holders > 0, s.state == sessionAbandoned
+		if silent {
+			s.advance(sessionDraining) // at each tick, which wakes await
+		}
+		busy := len(s.pipeline) > 0 || len(s.sender) > 0
 		age, due := driver.Now().Sub(s.confirmed), min(s.ttl/3, maxPingInterval)
-		if s.lockCount > 0 {
+		if holds {
 			due = s.tick() * 21 / 20
 		}
 		s.mu.Unlock()
 		s.st.pool.expire(s)
 		switch {
-		case silent && alone:
+		case silent && !holds:
 			s.stop(errTimeout, false)
 			return
-		case age >= s.ttl-margin(s.ttl) && !(alone && (busy || queued)): // a waiter's statement may last
+		case age >= s.ttl-margin(s.ttl) && (holds || !busy): // a waiter's statement may last
 			s.stop(errExpired, false)
 			return
-		case abandoned || queued || age < due:
+		case abandoned || age < due:
 			continue
 		}
 		select {

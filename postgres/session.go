@@ -1,28 +1,49 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/interlock-go/lock/driver"
 )
 
-// session is one of the Locker's connections, with its locks. Whoever has its turn reads the
-// next answer. Others wait for the turn, or send their calls behind (session_pipeline.go).
+// sessionState says how far a session is on its way to its end. These are all the transitions:
+//
+//	from                   event                                             to
+//	sessionOpen            it is silent, unconfirmed or unused for too long  sessionDraining
+//	sessionOpen            another TTL needs room, or Close                  sessionDraining
+//	sessionDraining        Close, while work may still run under a lock      sessionAbandoned
+//	sessionDraining        its last user leaves, or Close                    sessionEnded
+//	any before the end     it fails or expires, or the primary changes       sessionEnded
+//	sessionEnded           it had no locks, or the server has freed them     sessionFreed
+type sessionState uint8
+
+const (
+	sessionOpen      sessionState = iota // the pool gives it to new users
+	sessionDraining                      // it serves only the users that it has
+	sessionAbandoned                     // it is no longer pinged, and left to expire
+	sessionEnded                         // its locks are lost, but the server may still have them
+	sessionFreed                         // nothing is at the server
+)
+
+// session is one of the Locker's connections, with its locks.
 //
 // An advisory lock ends with its session. The server ends a session that has been silent for the
 // TTL (idle_session_timeout), and the Locker pings it, which makes the session a lease. It is not
 // a connection of the application's pool: a driver closes the connection of a cancelled
 // statement, which would free all its locks.
 type session struct {
-	poolEntry
+	poolEntry // belongs to the pool
+
+	// These are constant once the session is open.
 	st          *store
 	ttl         time.Duration
 	caps        capabilities
@@ -30,41 +51,86 @@ type session struct {
 	server      string // see serverID
 	pid         string // of the server's process
 	maxQuota    int    // the largest quota that it keeps for longer than quotaMaxAge
-	database    string // the database's oid
-	timeline    string // of the WAL, in hexadecimal
 	mark        string // the server's session is recognized by it: see markSetting
 	livenessKey int64  // others see by it that the session exists: it holds the advisory lock of these two 31-bit numbers
-	pg          *pgconn.PgConn
 	conn        *conn
-	front       *pgproto3.Frontend // replaces pg once the session is configured
+	front       *pgproto3.Frontend // the first exchange of the pipeline reads from it
+	done        chan struct{}      // closed in sessionEnded
+	terminated  chan struct{}      // closed in sessionFreed, or when Close stops waiting for that
 
-	turn       chan struct{} // a semaphore: one reader at a time
-	pipeline   pipeline
-	prepared   map[string]bool // under turn: statements that the server has prepared
-	x          *exchange       // under turn: the one whose answer comes next
-	out        *exchange       // the one that is being written, or was sent last; x unless calls are pipelined
-	skip       int             // under turn: how many answers to probeIfOverdue are still to come
-	done       chan struct{}   // closed when the session ends
-	terminated chan struct{}   // closed when the server has freed all its locks
+	// These belong to the sender: see session_pipeline.go.
+	sender   chan struct{}   // a semaphore
+	out      *exchange       // the one that it writes
+	prepared map[string]bool // statements that the server knows; the reader adds to it, while no sender can follow
 
+	// A probe has no sender, so a mutex keeps the pipeline and the socket in the same order.
+	writeMu sync.Mutex // is locked before mu
+	writer  io.Writer  // conn, or TLS over it
+
+	// Only the functions in brackets change these.
 	mu           sync.Mutex
-	confirmed    driver.Instant        // when the last answered statement was sent
-	pinged       driver.Instant        // when the last answered ping was sent
-	queued       bool                  // a waiter has the turn, and may have locks that are not in locks
-	busy         bool                  // a statement is under way
-	ticks        int                   // ticks of keepAliveLoop since it was sent, less those that it may take
-	allowedTicks int                   // the ticks that the next statement may take
-	alone        bool                  // the session has no locks but those of the statements under way, so both may be given up
-	retired      bool                  // it takes no new locks, since it was silent for too long
-	abandoned    bool                  // it is left to expire
-	quota        int                   // how many locks it may take before it checks the server's lock table again
-	quotaChecked driver.Instant        // when it last checked that
-	locks        map[int64]*claimState // the locks that it has or has asked for, by number: the server would grant them again. Readers of one lock are a chain
-	lockCount    int                   // the number of claims in locks, without places
-	changing     int                   // how many of those the statements under way take or free
-	cause        error                 // why it ended; nil while it lives
-	locksFreed   bool                  // the server has freed all its locks
-	ended        driver.Instant
+	changed      signal                // wakes waitUntil
+	state        sessionState          // (advance)
+	cause        error                 // why it ended; nil until then (stop)
+	pipeline     []*exchange           // those without an answer, in order (flush, finish)
+	confirmed    driver.Instant        // when the last answered statement with a sessionGuard was sent (finish)
+	locks        map[int64]*claimState // the claims that are at the server, by number; readers of one lock are a chain (setPhase)
+	blocked      []*claimState         // the claims in claimBlocked, in order (setPhase)
+	holders      int                   // the claims in claimHeld, without places (setPhase)
+	quota        int                   // how many locks it may take before it checks the server's lock table (setPhase, setLabel, session_quota.go)
+	quotaChecked driver.Instant        // when it last checked that (session_quota.go)
+}
+
+// advance moves the session to a state, unless it is beyond that. s.mu is held.
+func (s *session) advance(to sessionState) {
+	s.state = max(s.state, to)
+	s.changed.notify()
+}
+
+// setState is advance for a caller without s.mu.
+func (s *session) setState(to sessionState) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.advance(to)
+}
+
+func (s *session) isOpen() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state == sessionOpen
+}
+
+// waitUntil returns when ready is true, or ctx or the session ends. It calls ready with s.mu held.
+func (s *session) waitUntil(ctx context.Context, ready func() bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.cause != nil || !ready() {
+		if cause := cmp.Or(s.cause, ctx.Err()); cause != nil {
+			return fmt.Errorf("%w: %w", driver.ErrUnavailable, cause)
+		}
+		changed := s.changed.next()
+		s.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+	}
+	return nil
+}
+
+// await is waitUntil for a caller that gives up when the server is silent. It waits at least a tick,
+// since the answers may be about to arrive.
+func (s *session) await(ctx context.Context, ready func() bool) error {
+	began, isReady := driver.Now(), false
+	err := s.waitUntil(ctx, func() bool {
+		isReady = ready()
+		return isReady || s.silent() && !isRecent(began, s.tick())
+	})
+	if err == nil && !isReady {
+		return fmt.Errorf("%w: %w", driver.ErrUnavailable, errTimeout)
+	}
+	return err
 }
 
 func (s *session) err() error {
@@ -80,15 +146,6 @@ func (s *session) age() time.Duration {
 	return driver.Now().Sub(s.confirmed)
 }
 
-// isUsable reports whether the session may take new locks.
-func (s *session) isUsable() bool { return !s.isRetired() && s.age() < s.ttl*2/3 }
-
-func (s *session) isRetired() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.cause != nil || s.retired
-}
-
 // stop ends the session, once: it closes the connection, and reports the locks as lost.
 // locksFreed is set if the server has already freed the locks.
 func (s *session) stop(cause error, locksFreed bool) {
@@ -97,24 +154,26 @@ func (s *session) stop(cause error, locksFreed bool) {
 		s.mu.Unlock()
 		return
 	}
-	s.cause, s.ended = cause, driver.Now()
-	s.locksFreed = locksFreed || len(s.locks) == 0 && !s.queued
-	locks := s.locks
-	s.locks = nil
+	s.cause = cause
+	s.advance(sessionEnded)
+	keys := slices.Collect(maps.Keys(s.locks))
+	locksFreed = locksFreed || len(keys) == 0
+	if locksFreed {
+		s.advance(sessionFreed)
+	}
 	var lost, abandoned []*claimState
-	for _, cs := range locks {
+	for _, cs := range s.locks {
 		for ; cs != nil; cs = cs.nextReader {
-			if locksFreed {
-				cs.releasing = false // the server freed it, not the release
+			if locksFreed && cs.phase == claimReleasing {
+				cs.setPhase(claimHeld) // the server freed it, not the release
 			}
 			if cs.abandoned {
 				abandoned = append(abandoned, cs)
-			} else if cs.held {
+			} else if cs.hasLock() {
 				lost = append(lost, cs)
 			}
 		}
 	}
-	locksFreed = s.locksFreed
 	s.mu.Unlock()
 	close(s.done)
 	for _, cs := range lost { // before the connection is closed, so that nobody else has the locks yet
@@ -128,7 +187,7 @@ func (s *session) stop(cause error, locksFreed bool) {
 	if locksFreed {
 		close(s.terminated)
 	} else {
-		s.st.bg.Go(func() { s.terminateBackend(array(slices.Collect(maps.Keys(locks))...)) })
+		s.st.bg.Go(func() { s.terminateBackend(array(keys...)) })
 	}
 }
 
@@ -144,7 +203,7 @@ func (s *session) failClaims(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		cs := c.Data.(*claimState)
 		s.mu.Lock()
-		locksFreed, lost := s.locksFreed, cs.held && !cs.releasing
+		locksFreed, lost := s.state == sessionFreed, cs.phase == claimHeld
 		s.mu.Unlock()
 		switch {
 		case !locksFreed:
@@ -164,14 +223,12 @@ func (s *session) failClaims(ctx context.Context, claims []*driver.Claim) {
 
 // end ends a session without locks, and tells the server if it can.
 func (s *session) end(cause error) {
-	select {
-	case s.turn <- struct{}{}:
-		if s.err() == nil {
-			s.front.Send(&pgproto3.Terminate{})
-			_ = s.front.Flush()
-		}
+	noWait, cancel := context.WithCancel(context.Background())
+	cancel()
+	if s.enter(noWait) == nil {
+		s.front.Send(&pgproto3.Terminate{})
+		_ = s.front.Flush()
 		s.leave()
-	default:
 	}
 	s.stop(cause, false)
 }
@@ -182,52 +239,10 @@ func (s *session) hasLocks() bool {
 	defer s.mu.Unlock()
 	for _, cs := range s.locks {
 		for ; cs != nil; cs = cs.nextReader {
-			if cs.held && !cs.abandoned && !cs.place {
+			if cs.hasLock() && !cs.abandoned && !cs.place {
 				return true
 			}
 		}
 	}
 	return false
-}
-
-// abandon leaves a session to expire, for Close: work under its locks may still run.
-func (s *session) abandon() {
-	s.mu.Lock()
-	s.abandoned = true
-	s.mu.Unlock()
-}
-
-// updateAlone follows a change of the statements under way. s.mu is held.
-func (s *session) updateAlone() { s.alone = s.lockCount <= s.changing }
-
-// addLock records that the session has a lock or has asked for it. s.mu is held.
-func (s *session) addLock(cs *claimState) {
-	if cs.nextReader = s.locks[cs.key]; cs.nextReader == nil {
-		s.quota--
-	}
-	s.locks[cs.key] = cs
-	if !cs.place {
-		s.lockCount++
-	}
-}
-
-// removeLock records that the session does not have a lock. s.mu is held.
-func (s *session) removeLock(cs *claimState) {
-	cs.held = false
-	first := s.locks[cs.key]
-	for at := &first; *at != nil; at = &(*at).nextReader {
-		if *at != cs {
-			continue
-		}
-		if !cs.place {
-			s.lockCount--
-		}
-		if *at = cs.nextReader; first != nil {
-			s.locks[cs.key] = first
-		} else {
-			delete(s.locks, cs.key)
-			s.quota++
-		}
-		return
-	}
 }

@@ -23,7 +23,7 @@ type sessionBatch struct {
 func (st *store) groupBySession(batches []sessionBatch, claims []*driver.Claim) []sessionBatch {
 	for n, c := range claims {
 		var s *session
-		if t, waits := c.Data.(*ticket); waits && !t.redeem(c) {
+		if e, waits := c.Data.(*waitEntry); waits && !e.resolve(c) {
 			continue
 		}
 		cs, _ := c.Data.(*claimState)
@@ -69,34 +69,21 @@ func (st *store) runBatch(ctx context.Context, b sessionBatch) {
 
 // do takes and frees locks for claims, whose states are on this session.
 func (s *session) do(ctx context.Context, claims []*driver.Claim) {
+	err := s.changeLocks(ctx, claims)
 	if s.err() != nil {
 		s.failClaims(ctx, claims)
 		return
 	}
-	full := s.reserveQuota(ctx, claims)
-	err := s.submit(ctx, claims, len(claims)*claimSize, func() bool { return s.writeBatch(claims, full) }, (*session).applyResults)
-	if s.err() != nil {
-		s.failClaims(ctx, claims)
-		return
-	}
-	var kept, held, replicated []*driver.Claim
-	pinned := false
+	var kept, replicated []*driver.Claim
 	for _, c := range claims {
 		if c.Op == driver.Free && c.Keep > 0 {
 			kept = append(kept, c)
 			continue
 		}
 		cs := c.Data.(*claimState)
-		if !pinned && c.Op == driver.Take && !c.Queue {
-			pinned = true
-			s.st.pool.join(s, 1) // no waiter may take the session before setHolderTTLs
-		}
 		cs.answer(c, err)
-		switch {
-		case c.State == driver.Granted && cs.standby:
+		if c.State == driver.Granted && cs.standby {
 			replicated = append(replicated, c)
-		case c.State == driver.Held && !c.Queue && c.Holder == "" && !slot.IsInternal(c.Name):
-			held = append(held, c)
 		}
 	}
 	if len(kept) > 0 {
@@ -105,83 +92,105 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 	if len(replicated) > 0 {
 		s.st.standby.awaitTokens(ctx, replicated)
 	}
-	for _, c := range claims {
-		if c.Op == driver.Take {
-			s.publishLabel(ctx, c)
+	s.publishLabels(ctx, claims)
+}
+
+// changeLocks sends statements until each claim is held or gone. That takes one exchange, unless a
+// claim is blocked or must be undone.
+func (s *session) changeLocks(ctx context.Context, claims []*driver.Claim) (err error) {
+	entries, size := s.measureBatch(claims)
+	full := s.reserveQuota(ctx, entries)
+	for unblocked := true; unblocked && err == nil; {
+		err = s.submit(ctx, size, func() bool { return s.writeBatch(claims, full) }, (*session).applyResults)
+		if err == nil {
+			unblocked, err = s.awaitClaims(ctx, claims)
 		}
 	}
-	if len(held) > 0 {
-		s.setHolderTTLs(ctx, held)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range claims {
+		if cs := c.Data.(*claimState); !cs.phase.atServer() {
+			cs.setPhase(claimGone)
+		}
 	}
-	if pinned {
-		s.st.pool.leave(s)
+	return err
+}
+
+// measureBatch returns at most how many entries of the lock table, and bytes of parameters, claims need.
+func (s *session) measureBatch(claims []*driver.Claim) (entries, size int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range claims {
+		if c.Op == driver.Take {
+			entries++
+		}
+		size += c.Data.(*claimState).size()
 	}
+	return entries, size + entries*numberSize // for holdersIfRefused
+}
+
+// size returns the bytes of the claim's key, its queue's key and its label. s.mu is held.
+func (cs *claimState) size() int { return (2 + len(cs.label)) * numberSize }
+
+// awaitClaims waits until all claims are held or gone, or a blocked one can go on.
+func (s *session) awaitClaims(ctx context.Context, claims []*driver.Claim) (unblocked bool, err error) {
+	err = s.await(ctx, func() bool {
+		settled := true
+		for _, c := range claims {
+			cs := c.Data.(*claimState)
+			if cs.phase == claimBlocked && !unblocked {
+				rival := cs.rival()
+				unblocked = rival == nil || rival.phase == claimHeld
+			}
+			settled = settled && (cs.phase == claimHeld || cs.phase == claimGone)
+		}
+		return settled || unblocked
+	})
+	return unblocked, err
 }
 
 // writeBatch writes the statements for claims, and reports whether there are any. If full is not
 // nil no locks can be taken.
 func (s *session) writeBatch(claims []*driver.Claim, full error) bool {
-	states, recheck := s.planBatch(claims, full)
-	if len(states) == 0 {
-		return false
-	}
-	s.writeLocks(states)
-	if s.out.checksQuota = recheck > 0; s.out.checksQuota {
-		s.write(lockQuotaAfter, strconv.Itoa(recheck))
-	}
-	return true
-}
-
-// planBatch returns the states for the next statement, and the result of quotaToRecheck.
-func (s *session) planBatch(claims []*driver.Claim, full error) ([]*claimState, int) {
-	states := s.out.claims[:0]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cause != nil { // keepAliveLoop has ended it meanwhile
-		return nil, 0
+		return false
 	}
-	releases := 0
-	for _, op := range [...]driver.Op{driver.Free, driver.Take} { // in the order of the statement
-		for _, c := range claims {
-			if c.Op != op {
-				continue
-			}
-			cs := c.Data.(*claimState)
-			other := s.locks[cs.key]
-			joined := cs.shared && other != nil && other.shared && other.held && !other.releasing
-			switch cs.err = nil; {
-			case c.Op == driver.Free && (c.Keep > 0 || !cs.held), c.Op == driver.Take && cs.held:
-				continue // an earlier free may already have unlocked it, and another claim may have the number now
-			case c.Op == driver.Take && other != nil && !joined: // the server would grant it to the session again
-				cs.holder = other.owner
-				continue
-			case c.Op == driver.Take && cs.queueKey != cs.key && s.locks[cs.queueKey] != nil: // and the queue's lock too
-				continue
-			case c.Op == driver.Take && full != nil:
-				cs.err = full
-				continue
-			}
-			if cs.inFlight = true; c.Op == driver.Free {
-				cs.planRelease()
-				releases++
-			} else {
-				cs.planAcquire(joined)
-				s.addLock(cs)
-			}
-			if states = append(states, cs); !cs.place {
-				s.changing++
+	states := s.out.claims[:0]
+	var tried []int64          // by callers that will not wait, and so need a HeldError
+	for _, c := range claims { // before the releases, which would block them
+		if cs := c.Data.(*claimState); c.Op == driver.Take && cs.planAcquire(full) {
+			states = append(states, cs)
+			if !c.Queue && !slot.IsInternal(c.Name) {
+				tried = append(tried, cs.key)
 			}
 		}
 	}
-	s.updateAlone()
-	return states, s.quotaToRecheck(releases)
+	releases := 0
+	for _, c := range claims { // an earlier Free may have unlocked it, and another claim may have the number now
+		if cs := c.Data.(*claimState); c.Op == driver.Free && c.Keep == 0 && cs.phase == claimHeld {
+			cs.planRelease()
+			states = append(states, cs)
+			releases++
+		}
+	}
+	s.writeLocks(states)
+	if s.shouldRecheckQuota(releases + len(tried)) {
+		s.out.checksQuota = true
+		s.write(lockQuotaAfter, strconv.Itoa(len(s.locks)+releases))
+	}
+	if len(tried) > 0 {
+		s.write(holdersIfRefused, array(tried...))
+	}
+	return len(states) > 0
 }
 
 // writeLocks writes the statements that lock or unlock for states, and sorts states so that
-// unlocking comes first.
+// unlocking comes first. s.mu is held.
 func (s *session) writeLocks(states []*claimState) {
 	slices.SortStableFunc(states, func(a, b *claimState) int { return int(a.op) - int(b.op) })
-	s.out.claims = states
+	s.out.claims, s.out.checksQuota = states, false
 	for len(states) > 0 {
 		do, n := states[0].op, 1
 		for n < len(states) && states[n].op == do {
@@ -218,91 +227,112 @@ func (x *exchange) addEach(states []*claimState, number func(*claimState) int64)
 	x.add(append(text, '}'))
 }
 
-// applyResults handles the answer to a statement that locks or unlocks. The caller must have the
-// session's turn.
-func (s *session) applyResults(err error) {
-	states, rows := s.x.claims, s.x.rows
-	room := ""
-	if err == nil && s.x.checksQuota {
-		rows, room = rows[:len(rows)-1], rows[len(rows)-1]
+// applyResults handles the answer to statements that lock or unlock.
+func (s *session) applyResults(x *exchange) {
+	want, err := len(x.claims), classifyError(x.err)
+	if x.checksQuota {
+		want++
 	}
-	if err == nil && len(rows) != len(states) {
-		err = fmt.Errorf("unexpected reply: got %d rows, want %d", len(rows), len(states))
+	var table lockTable
+	switch {
+	case err != nil:
+	case len(x.rows) < want:
+		err = fmt.Errorf("unexpected reply: got %d rows, want %d", len(x.rows), want)
+	case len(x.rows) > want:
+		table = parseLockTable(x.rows[want:])
 	}
-	var free, abandoned []*claimState
+	var unwanted, abandoned []*claimState
 	var passedOn *claimState
+	size := 0
 	s.mu.Lock()
-	for i, cs := range states {
-		freed, stays := cs.releasing, true
-		cs.releasing = false
-		switch {
-		case err != nil: // it is not known which parts were carried out
-			stays = false
-			if cs.err = err; freed {
-				cs.err = nil
-			}
-		case freed:
-			if cs.err = nil; rows[i] == "f" {
-				cs.err = driver.ErrTaken
-			}
-			if rows[i] == passed {
+	if s.cause != nil {
+		s.mu.Unlock()
+		return
+	}
+	for i, cs := range x.claims {
+		if err != nil {
+			cs.applyError(err)
+		} else {
+			cs.applyRow(x.rows[i], table)
+			if x.rows[i] == passed {
 				passedOn = cs
 			}
-			s.removeLock(cs)
-		case rows[i] == "f":
-			s.removeLock(cs)
-		default:
-			cs.held = true
-			cs.token, cs.standby, cs.err = parseToken(rows[i])
-			stays = cs.err == nil && !cs.abandoned
 		}
-		if cs.inFlight = !stays; !stays {
-			cs.planRelease()
-			free = append(free, cs)
-			continue
-		}
-		if !cs.place {
-			s.changing--
-		}
-		if cs.abandoned {
+		if cs.phase.inFlight() {
+			unwanted, size = append(unwanted, cs), size+cs.size()
+		} else if cs.abandoned {
 			abandoned = append(abandoned, cs)
 		}
 	}
-	if s.updateAlone(); room != "" {
-		s.confirmQuota(room)
+	if err == nil && x.checksQuota {
+		s.confirmQuota(x.rows[want-1])
 	}
 	s.mu.Unlock()
+	clear(x.claims)
 	if passedOn != nil {
 		s.st.waiters.recordPassed(passedOn.key)
 	}
 	for _, cs := range abandoned {
 		cs.detach()
 	}
-	clear(states)
-	s.x.undo = free
+	if len(unwanted) > 0 {
+		go s.undo(unwanted, size)
+	}
 }
 
-// undo unlocks what applyResults has found unwanted or in doubt. The caller must have the session's turn.
-func (s *session) undo(states []*claimState) {
-	s.drainPipeline()
-	s.writeLocks(states)
-	if err := s.exec(); err != nil {
-		s.stop(err, false)
-		return
-	}
-	var abandoned []*claimState
-	s.mu.Lock()
-	for _, cs := range states {
-		cs.inFlight = false
-		if s.removeLock(cs); !cs.place {
-			s.changing--
+// applyRow takes the server's answer for one claim. s.mu is held.
+func (cs *claimState) applyRow(row string, table lockTable) {
+	switch {
+	case cs.phase == claimUndoing:
+		cs.setPhase(claimGone)
+	case cs.phase == claimReleasing:
+		if row == "f" {
+			cs.err = driver.ErrTaken
 		}
+		cs.settle()
+	case row == "f":
+		cs.holderTTL = table.locks[cs.key].ttl
+		cs.settle()
+	default:
+		var err error
+		if cs.token, cs.standby, err = parseToken(row); err != nil {
+			cs.applyError(err)
+			return
+		}
+		cs.setPhase(claimHeld)
 		if cs.abandoned {
-			abandoned = append(abandoned, cs)
+			cs.planRelease()
 		}
 	}
-	s.mu.Unlock()
-	for _, cs := range abandoned {
-		cs.detach()
+}
+
+// applyError takes a failure, after which it is unknown whether the claim's statement was carried
+// out. s.mu is held.
+func (cs *claimState) applyError(err error) {
+	if cs.phase == claimTaking {
+		cs.err = err
 	}
+	cs.inDoubt = true
+	cs.settle()
+}
+
+// undo unlocks what applyResults has found unwanted or in doubt, or else ends the session.
+func (s *session) undo(states []*claimState, size int) {
+	ctx := context.Background()
+	for s.enterBehind(ctx, size) != nil {
+		if s.waitUntil(ctx, func() bool { return !s.silent() }) != nil {
+			return
+		}
+	}
+	s.mu.Lock()
+	s.writeLocks(states)
+	s.mu.Unlock()
+	x := s.send(size, 0)
+	s.leave()
+	_ = s.readBlocking(x, func(s *session, x *exchange) {
+		if x.err != nil {
+			s.stop(classifyError(x.err), false)
+		}
+		s.applyResults(x)
+	})
 }

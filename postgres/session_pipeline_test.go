@@ -24,6 +24,24 @@ func longClaim(st *store, name string) *expect.Claim {
 	return c
 }
 
+// awaitPipeline waits until n exchanges with claims are unanswered. The session then does not
+// count as silent, however slow the test is.
+func (s *session) awaitPipeline(t *testing.T, n int) {
+	t.Helper()
+	within(t, 15*time.Second, fmt.Sprintf("%d calls are sent", n), func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		sent := 0
+		for _, x := range s.pipeline {
+			x.ticks = -100
+			if x.size > 0 {
+				sent++
+			}
+		}
+		return sent >= n
+	})
+}
+
 // pipelined is a session whose Takes have reached the server, while the proxy holds their answers.
 type pipelined struct {
 	admin   *pgxpool.Pool
@@ -36,14 +54,14 @@ type pipelined struct {
 }
 
 // pipelineTakes sends a Take for each name, in a call of its own. The name "rival" is held by
-// another session, and a Take of "failing" fails after it has got the lock.
+// another session, "reader" is shared, and a Take of "failing" fails after it has got the lock.
 func pipelineTakes(t *testing.T, names ...string) *pipelined {
 	t.Helper()
 	server := databaseFor(t)
 	proxy, url := via(t, server)
 	p := &pipelined{admin: poolOf(t, server.URL()), proxy: proxy, st: storeOn(t, url, Options{})}
 	kept := longClaim(p.st, "kept")
-	for _, c := range []*expect.Claim{kept, longClaim(storeOn(t, server.URL(), Options{}), "rival")} {
+	for _, c := range []*expect.Claim{kept, readerClaim(p.st, "prepared"), longClaim(storeOn(t, server.URL(), Options{}), "rival")} {
 		must(t, c.Take(t.Context()))
 		t.Cleanup(func() {
 			proxy.SetMode(faultproxy.Pass)
@@ -61,14 +79,17 @@ func pipelineTakes(t *testing.T, names ...string) *pipelined {
 	proxy.SetMode(faultproxy.HoldReplies)
 	p.s.mu.Lock()
 	p.s.quota = len(names)
-	p.s.ticks, p.s.allowedTicks = -100, 100 // the session does not count as silent, however slow the test is
 	p.s.mu.Unlock()
 	for _, name := range names {
 		c, result := longClaim(p.st, name), make(chan error, 1)
 		c.Fenced = name == "failing"
+		if name == "reader" {
+			c.Others = driver.Any
+		}
 		ctx, cancel := context.WithCancel(t.Context())
 		p.claims, p.cancels, p.results = append(p.claims, c), append(p.cancels, cancel), append(p.results, result)
 		go func() { result <- c.Take(ctx) }()
+		p.s.awaitPipeline(t, len(p.claims))
 		waitsFor(t, p.admin, name, 1)
 	}
 	return p
@@ -109,16 +130,17 @@ func TestPipeline_CallerLeavesDuringUndo(t *testing.T) {
 	unblock := sync.OnceFunc(func() { close(resume) })
 	defer unblock()
 	go func() {
-		_ = p.s.submit(t.Context(), nil, 0, func() bool {
+		_ = p.s.submit(t.Context(), 0, func() bool {
 			stalled <- nil
-			return p.s.writeQuery(ping, p.s.timeoutSetting(), millis(p.s.ttl))
-		}, func(*session, error) { stalled <- nil; <-resume })
+			p.s.write(ping, p.s.timeoutSetting(), millis(p.s.ttl))
+			return true
+		}, func(*session, *exchange) { stalled <- nil; <-resume })
 	}()
 	must(t, receive(t, stalled))
 	p.proxy.SetMode(faultproxy.Pass)
 	must(t, receive(t, stalled))
 	p.cancels[0]()
-	if err := receive(t, p.results[0]); !errors.Is(err, errUnanswered) || p.claims[0].State != driver.Unknown {
+	if err := receive(t, p.results[0]); !errors.Is(err, driver.ErrUnavailable) || p.claims[0].State != driver.Unknown {
 		t.Errorf("a cancelled Take: %v, state %d", err, p.claims[0].State)
 	}
 	unblock()
@@ -155,7 +177,7 @@ func TestPipeline_NameIsInFlight(t *testing.T) {
 	p.s.quota++
 	p.s.mu.Unlock()
 	go func() { result <- c.Take(t.Context()) }()
-	within(t, 20*time.Second, "the Take waits or ends", func() bool { return len(p.s.pipeline.gate)+len(result) > 0 })
+	within(t, 20*time.Second, "the Take waits or ends", func() bool { return p.s.countBlocked()+len(result) > 0 })
 	p.proxy.SetMode(faultproxy.Pass)
 	must(t, receive(t, result))
 	expect.Free(t, c)
@@ -237,7 +259,7 @@ func TestRelease_RechecksQuota(t *testing.T) {
 	st.Do(t.Context(), claims)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lockCount > 0 || s.quota < len(claims) || s.quotaChecked.Sub(before) < 0 {
-		t.Errorf("%d locks and a quota of %d, checked %v after the release began", s.lockCount, s.quota, s.quotaChecked.Sub(before))
+	if len(s.locks) > 0 || s.quota < len(claims) || s.quotaChecked.Sub(before) < 0 {
+		t.Errorf("%d locks and a quota of %d, checked %v after the release began", len(s.locks), s.quota, s.quotaChecked.Sub(before))
 	}
 }

@@ -52,7 +52,7 @@ func TestReadersWaitTogether(t *testing.T) {
 		readers = append(readers, acquireInBackground(t, l, "n", lock.Shared()))
 	}
 	waitsFor(t, poolOf(t, s.URL()), "n", 2)
-	awaitTickets(t, st, len(readers))
+	awaitWaiting(t, st, len(readers))
 	must(t, h.Release(t.Context()))
 	var all []*lock.Handle
 	for _, r := range readers {

@@ -19,14 +19,14 @@ var (
 	// opStatements has the statements that unlock, or lock if nobody is in line. They return a
 	// row for each number: f, or a value for [parseToken].
 	opStatements = [...]lockStatements{
-		opUnlock:       newLockStatements("unlock", "pg_advisory_unlock(key)"),
-		opUnlockShared: newLockStatements("unlock_shared", "pg_advisory_unlock_shared(key)"),
-		opLeaveShared:  newLockStatements("leave", "key IS NOT NULL"),
-		opHandOff:      newLockStatements("pass", handOff),
-		opTry:          newLockStatements("try", try),
-		opTryShared:    newLockStatements("try_shared", strings.ReplaceAll(try, "_lock(", "_lock_shared(")),
-		opJoinShared:   newLockStatements("join", "key IS NOT NULL AND pg_try_advisory_xact_lock_shared(next)"),
-		opTryFenced:    newLockStatements("fence", "CASE WHEN "+try+" THEN "+emitToken+" ELSE 'f' END"),
+		opUnlock:          newLockStatements("unlock", "pg_advisory_unlock(key)"),
+		opUnlockShared:    newLockStatements("unlock_shared", "pg_advisory_unlock_shared(key)"),
+		opUnlockAllShared: newLockStatements("unlock_all_shared", unlockAllShared),
+		opLeaveShared:     newLockStatements("leave", "key IS NOT NULL"),
+		opHandOff:         newLockStatements("pass", handOff),
+		opTry:             newLockStatements("try", try),
+		opTryShared:       newLockStatements("try_shared", strings.ReplaceAll(try, "_lock(", "_lock_shared(")),
+		opTryFenced:       newLockStatements("fence", "CASE WHEN "+try+" THEN "+emitToken+" ELSE 'f' END"),
 	}
 
 	exclusiveMode = newLockMode("")
@@ -62,6 +62,9 @@ var (
 	// holdersAfter is holders as the last statement of a step, which must check the session.
 	holdersAfter = &statement{"il_holders_after", strings.Replace(holders.sql, "$1", "$2", 1) + sessionGuard}
 
+	// holdersIfRefused is holders after a batch. It scans the lock table only if a try has failed.
+	holdersIfRefused = &statement{"il_holders_if_refused", holders.sql + " WHERE current_setting('interlock.refused', true) = 't'"}
+
 	// terminateByKey ends the session with a certain liveness key, and returns how many there were.
 	// Behind a pooler another client may use its process by now, but then the liveness key is
 	// gone. A standby does not know the locks of its primary, so its answer is never 0.
@@ -80,7 +83,7 @@ var (
 	lockQuota = &statement{"il_room", `SELECT least(one / 4 + $1::int, one * sessions / 2 - ` + locksInTable + `)::text
 		FROM (SELECT current_setting('max_locks_per_transaction')::int AS one, current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int AS sessions) c`}
 
-	// lockQuotaAfter is lockQuota as the last statement of a batch, which must check the session.
+	// lockQuotaAfter is lockQuota as a part of a batch, which must check the session.
 	lockQuotaAfter = &statement{"il_room_after", strings.Replace(lockQuota.sql, "$1", "$2", 1) + sessionGuard}
 )
 
@@ -94,24 +97,27 @@ const (
 // are stored elsewhere.
 const locksInTable = "(SELECT count(*) FROM pg_lock_status() WHERE NOT fastpath AND mode <> 'SIReadLock')"
 
-const try = "CASE WHEN pg_try_advisory_xact_lock(next) THEN pg_try_advisory_lock(key) ELSE false END"
+// try notes a refusal for holdersIfRefused.
+const try = "CASE WHEN CASE WHEN pg_try_advisory_xact_lock(next) THEN pg_try_advisory_lock(key) END THEN true " +
+	"ELSE set_config('interlock.refused', 't', true) IS NULL END"
+
+const unlockAllShared = "(WITH RECURSIVE r (had) AS (SELECT true UNION ALL SELECT pg_advisory_unlock_shared(key) FROM r WHERE had) SELECT bool_or(had) FROM r)"
 
 // handOff looks at the queue before it unlocks: afterwards the next holder may have left it.
 const handOff = "CASE WHEN pg_try_advisory_xact_lock_shared(next) THEN CASE WHEN pg_advisory_unlock(key) THEN 't' ELSE 'f' END " +
 	"WHEN pg_advisory_unlock(key) THEN '" + passed + "' ELSE 'f' END"
 
-// lockOp is an operation on a lock. The readers on a session share one lock at the server,
-// so a reader that joins or leaves others does not lock or unlock.
+// lockOp is an operation on a lock.
 type lockOp int
 
 const (
 	opUnlock lockOp = iota
 	opUnlockShared
-	opLeaveShared
-	opHandOff // unlocks, and reports whether others were in line
+	opUnlockAllShared // however often the session has taken it
+	opLeaveShared     // only checks the session, for a reader whose count another needs
+	opHandOff         // unlocks, and reports whether others were in line
 	opTry
 	opTryShared
-	opJoinShared
 	opTryFenced // tries, with a token
 )
 

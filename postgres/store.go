@@ -74,7 +74,7 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 }
 
 // Do implements [driver.Store]. The Data of a claim that has something at the server is its
-// [claimState], or its [ticket] while it waits.
+// [claimState], or its [waitEntry] while it waits.
 func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 	defer errclass.DoubtClaims(st.dialer.shared, claims)
 	if st.slots.Do(ctx, st, claims) {
@@ -106,11 +106,12 @@ func (st *store) Traits() driver.Traits {
 			Backend: "postgres", Fencing: st.caps.fencing, Ends: driver.EndsSession,
 			MinTTL: minTTL, MaxTTL: maxTTL, Shared: true, Slots: true, NumberedSlots: true,
 		},
-		Tied:   true,
-		Slack:  slack,
-		Prompt: true,
-		Batch:  256,
-		Calls:  1, // they share a session, whose statements the server carries out one by one
+		Tied:     true,
+		Slack:    slack,
+		Prompt:   true,
+		SameName: true,
+		Batch:    256,
+		Calls:    1, // they share a session, whose statements the server carries out one by one
 	}
 	if st.caps.idleTimeout {
 		t.Ends = driver.EndsClock
@@ -127,6 +128,12 @@ func (st *store) MaxCalls() int {
 		return 1
 	}
 	return maxCalls
+}
+
+// IsMultiStep reports whether a claim usually takes several round trips: to scan the slots of a
+// semaphore, or to publish a label.
+func (*store) IsMultiStep(c *driver.Claim) bool {
+	return c.Op == driver.Take && (slot.Is(c.Others) || c.Publish)
 }
 
 // Warnings implements [driver.Warner].

@@ -183,8 +183,8 @@ func TestCrowdedWaiterGetsNoUnsafeToken(t *testing.T) {
 	c := expect.NewClaim(st, "n")
 	c.Fenced, c.Queue = true, true
 	w := &waiter{request: st.requestOf(&c.Claim), st: st, done: make(chan struct{})}
-	mine := &ticket{w: w, claim: c.Claim}
-	w.tickets, c.Data = []*ticket{mine}, mine
+	mine := &waitEntry{w: w, claim: c.Claim}
+	w.entries, c.Data = []*waitEntry{mine}, mine
 	(&poller{waiter: w, seen: new(holderHistory)}).borrow()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

@@ -43,12 +43,12 @@ type waiter struct {
 	vacated chan struct{} // signals that the last claim has left
 	done    chan struct{} // closed when the claims have the lock, or should try to take it
 
-	tickets  []*ticket // under waiters.mu
-	finished bool      // under waiters.mu: done is closed
+	entries  []*waitEntry // under waiters.mu
+	finished bool         // under waiters.mu: done is closed
 }
 
-// ticket is the Data of a claim that a waiter waits for.
-type ticket struct {
+// waitEntry is the Data of a claim that a waiter waits for.
+type waitEntry struct {
 	w     *waiter
 	claim driver.Claim
 	hold  *claimState // under waiters.mu: the lock, once it is granted
@@ -67,21 +67,21 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 		st.pollGate(ctx, c)
 		return
 	}
-	t, queued := c.Data.(*ticket)
+	e, queued := c.Data.(*waitEntry)
 	if !queued {
-		t = st.enqueue(c)
+		e = st.enqueue(c)
 	}
 	select {
-	case <-t.w.done:
+	case <-e.w.done:
 	case <-ctx.Done():
 	}
-	c.Data, c.State, c.Left = t, driver.Queued, time.Duration(t.w.left.Load())
+	c.Data, c.State, c.Left = e, driver.Queued, time.Duration(e.w.left.Load())
 	before := c.Answer
-	t.redeem(c)
+	e.resolve(c)
 	if cs, granted := c.Data.(*claimState); granted {
 		cs.answer(c, nil)
 		st.standby.awaitTokens(ctx, []*driver.Claim{c})
-		cs.s.publishLabel(ctx, c)
+		cs.s.publishLabels(ctx, []*driver.Claim{c})
 	}
 	if c.State != driver.Granted {
 		c.Answer = before
@@ -89,7 +89,7 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 }
 
 // enqueue adds a claim to the waiter for its lock, which it starts if there is none.
-func (st *store) enqueue(c *driver.Claim) *ticket {
+func (st *store) enqueue(c *driver.Claim) *waitEntry {
 	r := st.requestOf(c)
 	st.waiters.mu.Lock()
 	defer st.waiters.mu.Unlock()
@@ -99,27 +99,27 @@ func (st *store) enqueue(c *driver.Claim) *ticket {
 		st.waiters.active[r] = w
 		st.bg.Go(w.run)
 	}
-	t := &ticket{w: w, claim: *c}
-	w.tickets = append(w.tickets, t)
-	return t
+	e := &waitEntry{w: w, claim: *c}
+	w.entries = append(w.entries, e)
+	return e
 }
 
-// redeem answers a Take or Free while the waiter runs, and returns false. After that it
+// resolve answers a Take or Free while the waiter runs, and returns false. After that it
 // replaces the claim's Data by its claimState, or by nil if it has not got the lock.
-func (t *ticket) redeem(c *driver.Claim) bool {
-	w := t.w
+func (e *waitEntry) resolve(c *driver.Claim) bool {
+	w := e.w
 	w.st.waiters.mu.Lock()
 	defer w.st.waiters.mu.Unlock()
 	switch {
-	case t.hold != nil:
-		c.Data = t.hold
+	case e.hold != nil:
+		c.Data = e.hold
 	case w.finished:
 		c.Data = nil
 	case c.Op == driver.Take:
 		c.Answer = driver.Answer{State: driver.Queued, Left: time.Duration(w.left.Load()), Holder: w.st.pool.holderOf(w.key).owner}
 	default:
 		c.Answer = driver.Answer{State: driver.Gone}
-		if w.tickets = slices.DeleteFunc(w.tickets, func(other *ticket) bool { return other == t }); len(w.tickets) == 0 {
+		if w.entries = slices.DeleteFunc(w.entries, func(other *waitEntry) bool { return other == e }); len(w.entries) == 0 {
 			c.Answer = driver.Answer{Err: errUnanswered} // until the waiter has left the queue
 			select {
 			case w.vacated <- struct{}{}:
@@ -203,7 +203,7 @@ func (w *waiter) tryOnce() bool {
 func (w *waiter) isOver() bool {
 	w.st.waiters.mu.Lock()
 	defer w.st.waiters.mu.Unlock()
-	return len(w.tickets) == 0 || w.st.life.Err() != nil
+	return len(w.entries) == 0 || w.st.life.Err() != nil
 }
 
 // finish ends the wait. Unless won is nil, the claims take over that lock and its use of the
@@ -216,31 +216,31 @@ func (w *waiter) finish(won *claimState) bool {
 		return false
 	}
 	delete(ws.active, w.request)
-	w.finished, w.tickets = true, nil
+	w.finished, w.entries = true, nil
 	close(w.done)
 	return true
 }
 
 func (w *waiter) grant(won *claimState) bool {
-	s, tickets := won.s, w.tickets
-	if len(tickets) == 0 {
+	s, entries := won.s, w.entries
+	if len(entries) == 0 {
 		return false
 	}
 	if !w.shared {
-		tickets = tickets[:1] // two names can have one number
+		entries = entries[:1] // two names can have one number
 	}
 	s.mu.Lock()
 	if s.cause != nil {
 		s.mu.Unlock()
 		return false
 	}
-	for _, t := range tickets {
-		t.hold = newClaimState(s, &t.claim)
-		t.hold.held, t.hold.waited, t.hold.token, t.hold.standby = true, true, won.token, won.standby
-		s.addLock(t.hold)
+	for i, e := range entries {
+		e.hold = newClaimState(s, &e.claim)
+		e.hold.waited, e.hold.uncounted, e.hold.token, e.hold.standby = true, i > 0, won.token, won.standby
+		e.hold.setPhase(claimHeld)
 	}
-	s.removeLock(won)
+	won.setPhase(claimGone)
 	s.mu.Unlock()
-	w.st.pool.join(s, len(tickets)-1)
+	w.st.pool.join(s, len(entries)-1)
 	return true
 }

@@ -180,10 +180,10 @@ func TestQuickStep_SessionTimeout(t *testing.T) {
 		a.seen.livenessKeys = endedHolders // for these the server sleeps for the lock delay
 		must(t, a.quickStep())
 		s.write(&statement{"test_timeout", "SHOW " + idleTimeoutSetting})
-		must(t, s.exec())
-		confirmed, setting = a.fullTTL, s.x.rows[0]
+		must(t, s.exec(0))
+		confirmed, setting = a.fullTTL, s.out.rows[0]
 		a.cleanUp(false)
-		s.endWait()
+		a.end()
 		s.leave()
 		return confirmed, setting
 	}

@@ -52,11 +52,12 @@ func (h *holderHistory) nextSlice(first bool) timeout {
 	return timeout{limit: slice}
 }
 
-// attempt is a waiter's stay in the server's queue. It has its session's turn throughout.
+// attempt is a waiter's stay in the server's queue. It is its session's sender throughout.
 type attempt struct {
 	*waiter
 	s        *session
 	seen     *holderHistory
+	lock     *claimState   // tells the session that it may have the lock
 	borrowed bool          // the session is shared, so the stay is short
 	first    bool          // the session has the queue's lock
 	looked   bool          // the last step ended with a look at the holder
@@ -70,12 +71,12 @@ type attempt struct {
 func (a *attempt) run() {
 	kept := false
 	if a.s.enter(a.st.life) == nil {
-		if a.s.beginWait(a.key, a.borrowed) {
+		if a.begin() {
 			err := a.block()
 			if kept = err == nil && (a.accept() || a.keepPlace()); !kept {
 				a.cleanUp(err != nil)
 			}
-			a.s.endWait()
+			a.end()
 		}
 		a.s.leave()
 	}
@@ -89,8 +90,9 @@ func (a *attempt) accept() bool {
 	if a.answer == "" {
 		return false
 	}
-	token, standby, err := parseToken(a.answer)
-	return err == nil && (a.fullTTL || a.restoreTTL() == nil) && a.finish(&claimState{s: a.s, key: a.key, token: token, standby: standby})
+	var err error
+	a.lock.token, a.lock.standby, err = parseToken(a.answer)
+	return err == nil && (a.fullTTL || a.restoreTTL() == nil) && a.finish(a.lock)
 }
 
 // keepPlace lets a waiter that goes back to polling stay first in line.
@@ -100,25 +102,29 @@ func (a *attempt) keepPlace() bool {
 	if !a.borrowed || !a.first || a.s.cause != nil {
 		return false
 	}
-	cs := &claimState{s: a.s, key: queueKey(a.key), place: true, held: true}
-	a.s.addLock(cs)
+	cs := &claimState{s: a.s, key: queueKey(a.key), place: true}
+	cs.setPhase(claimHeld)
 	a.place = internalClaim(cs)
 	return true
 }
 
-// beginWait returns false if the session has the lock: the server would grant it again.
-func (s *session) beginWait(key int64, borrowed bool) bool {
+// begin returns false if the session has the lock: the server would grant it again.
+func (a *attempt) begin() bool {
+	s := a.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.queued = s.cause == nil && s.locks[key] == nil && s.locks[queueKey(key)] == nil
-	s.alone = !borrowed
-	return s.queued
+	if s.cause != nil || s.locks[a.key] != nil || s.locks[queueKey(a.key)] != nil {
+		return false
+	}
+	a.lock = &claimState{s: s, key: a.key}
+	a.lock.setPhase(claimTaking)
+	return true
 }
 
-func (s *session) endWait() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.queued = false
+func (a *attempt) end() {
+	a.s.mu.Lock()
+	defer a.s.mu.Unlock()
+	a.lock.setPhase(claimGone)
 }
 
 // block waits until the session has the lock, or is needed no longer or elsewhere.
@@ -162,9 +168,9 @@ func (a *attempt) lookUp(behind bool) error {
 		return nil
 	}
 	a.s.write(holders, array(a.key))
-	err := a.s.exec()
+	err := a.s.exec(0)
 	if err == nil {
-		a.recordLeft(a.seen.update(parseLockTable(a.s.x.rows), a.key, behind))
+		a.recordLeft(a.seen.update(parseLockTable(a.s.out.rows), a.key, behind))
 	}
 	return err
 }
@@ -198,7 +204,7 @@ func (a *attempt) blockFor(t timeout, quick bool) error {
 		defer a.stopIfVacated()()
 	}
 	err := a.exec(t.limit)
-	if quiet && (isCode(err, "42501") || isCode(err, "42704")) && len(a.s.x.rows) == 1 { // the user may not use PL/pgSQL
+	if quiet && (isCode(err, "42501") || isCode(err, "42704")) && len(a.s.out.rows) == 1 { // the user may not use PL/pgSQL
 		a.st.noPLpgSQL.Store(true)
 		return nil
 	}
@@ -261,12 +267,9 @@ func (a *attempt) exec(limit time.Duration) error {
 	if a.first && !a.borrowed {
 		limit += lockDelay
 	}
-	a.s.mu.Lock()
-	a.s.allowedTicks = int(limit / a.s.tick())
-	a.s.mu.Unlock()
-	err := a.s.exec()
+	err := a.s.exec(limit)
 	var table []string
-	for _, row := range a.s.x.rows { // a session keeps its locks even if a later statement fails
+	for _, row := range a.s.out.rows { // a session keeps its locks even if a later statement fails
 		switch {
 		case row == "", row == "f":
 		case row == isFirst:
@@ -294,7 +297,7 @@ func (a *attempt) restoreTTL() error {
 		return nil
 	}
 	a.s.write(ping, a.s.timeoutSetting(), millis(a.ttl))
-	return a.s.exec()
+	return a.s.exec(0)
 }
 
 // cleanUp frees what the session has got, or may have got if a statement failed.
@@ -304,7 +307,7 @@ func (a *attempt) cleanUp(failed bool) {
 	}
 	free := func(do lockOp, key int64) error {
 		a.s.write(opStatements[do].one, strconv.FormatInt(key, 10))
-		return a.s.exec()
+		return a.s.exec(0)
 	}
 	var err error
 	if a.answer != "" || failed {

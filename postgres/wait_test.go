@@ -345,7 +345,7 @@ func TestNoNameStarves(t *testing.T) {
 		must(t, err)
 		waiting.Go(func() { _, _ = l.Acquire(ctx, name) })
 	}
-	awaitTickets(t, st, 12)
+	awaitWaiting(t, st, 12)
 	for range 3 {
 		busy := lockerOn(t, s.URL(), Options{})
 		waiting.Go(func() {
