@@ -26,6 +26,8 @@ const (
 	SlotsLock     = "slots"
 	LeaderLock    = "leader"
 	TurnsLock     = "turns"
+	SpreadGroup   = "spread"
+	ShardPrefix   = "shard-"
 )
 
 // kind is a kind of lock.
@@ -116,6 +118,10 @@ func (c *Cell) startApplication() {
 	c.instances = []instance{c.openInstance("idle")}
 	c.Store.AwaitQuarantine(c)
 	c.Must(c.takeNewLocks(awaitTimeout))
+	if !c.action.Unwatched {
+		c.instances = append(c.instances, c.openInstance("holder"), c.openInstance("rival"))
+		c.startEarlyFeatures()
+	}
 	c.Must(c.runOnce())
 	if !c.action.Unwatched {
 		c.startContests()
@@ -125,8 +131,7 @@ func (c *Cell) startApplication() {
 
 // startContests starts the holder, the rival and the election.
 func (c *Cell) startContests() {
-	holder, rival := c.openInstance("holder"), c.openInstance("rival")
-	c.instances = append(c.instances, holder, rival)
+	holder, rival := c.instance("holder"), c.instance("rival")
 	c.Holder, c.Rival = holder.plain, rival.plain
 	contest := func(name string, held, tried kind) {
 		c.hold(holder, name, held)

@@ -116,12 +116,16 @@ func (c *Cell) AwaitRenewals() {
 
 func (c *Cell) awaitRenewalsSince(since time.Time) {
 	c.Helper()
+	endedOrRenewed := func(h *lock.Handle) bool { return h.Err() != nil || h.Deadline().After(since.Add(h.TTL())) }
 	for _, h := range c.keptHandles() {
 		if h.Deadline().IsZero() { // no clock ends it
 			_ = h.Confirm(c.Bounded()) // a loss ends the handle, which its holder reports
 			continue
 		}
-		c.Await("a renewal of "+h.Name(), func() bool { return h.Err() != nil || h.Deadline().After(since.Add(h.TTL())) })
+		c.Await("a renewal of "+h.Name(), func() bool { return endedOrRenewed(h) })
+	}
+	for _, h := range c.handlesToConfirm() {
+		c.Await("a renewal of "+h.Name(), func() bool { return endedOrRenewed(h) || h.Confirm(c.Bounded()) == nil })
 	}
 }
 

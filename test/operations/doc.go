@@ -16,6 +16,7 @@
 //   - A rival tries those names every second, and takes turns with the holder on another.
 //   - The holder leads an election, and a standby waits in leader.Run.
 //   - The rival follows that election with leader.Watch. Both run a job once a second with package once.
+//   - The holder and the rival divide three names with leader.Spread.
 //   - One Locker is idle. Another has recorded a success and detached a lock, and is closed.
 //
 // Then the action does its work on the servers. When it has returned, the store must serve again,
@@ -24,6 +25,8 @@
 //   - No lock had too many holders, tokens grew, and no held lock was lost.
 //   - No call returned ErrRefused. The standby lives, and takes over.
 //   - The follower knows the new leader, and never saw none while the first one led.
+//   - Spread gave up no name, which would count as a lost lock. Then a third process joins, one name
+//     moves, and each has one. Where Refused is declared, it replaces the others and gets all names.
 //   - The record is there, no period ran again after its success, and new periods run.
 //   - The detached lock kept the rival out, and a new Locker resumes it with its token and releases it.
 //     On Redlock it lasts only for max_ttl, so a longer action may end with ErrLost instead.
@@ -65,5 +68,5 @@
 // condition in its field Under.
 //
 // Actions use only API that the last release has, so that RELEASE=commit can run them on it. Files
-// that need newer API have the build constraint !nojobs.
+// that need newer API have the build constraint !nojobs or !nospread.
 package operations

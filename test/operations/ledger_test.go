@@ -18,10 +18,11 @@ import (
 type ledger struct {
 	names atomic.Int64 // how many newName has made
 
-	ledgerMu sync.Mutex
-	grants   map[string][]grant
-	tokens   map[string]lock.Token // the highest of each name
-	kept     []*lock.Handle        // those that must not be lost
+	ledgerMu  sync.Mutex
+	grants    map[string][]grant
+	tokens    map[string]lock.Token // the highest of each name
+	kept      []*lock.Handle        // those that must not be lost
+	toConfirm []*lock.Handle        // see confirmLater
 }
 
 type grant struct {
@@ -41,6 +42,20 @@ func (l *ledger) keptHandles() []*lock.Handle {
 	l.ledgerMu.Lock()
 	defer l.ledgerMu.Unlock()
 	return slices.Clone(l.kept)
+}
+
+// confirmLater makes [Cell.AwaitRenewals] renew a lock itself, unless that has happened by the time
+// the kept ones are renewed. A wait for its own schedule would lengthen the cell.
+func (l *ledger) confirmLater(h *lock.Handle) {
+	l.ledgerMu.Lock()
+	defer l.ledgerMu.Unlock()
+	l.toConfirm = append(l.toConfirm, h)
+}
+
+func (l *ledger) handlesToConfirm() []*lock.Handle {
+	l.ledgerMu.Lock()
+	defer l.ledgerMu.Unlock()
+	return slices.Clone(l.toConfirm)
 }
 
 // track adds grants of a name. Even without any, the name must be free in the end.

@@ -70,6 +70,13 @@ func mutants() []mutant {
 		{name: "periods-stop", want: "no period succeeded", record: readAs(PeriodicJob, 0, lock.ErrUnavailable)},
 		{name: "follower-stale", want: "does not know the new leader", inspect: showOwner("holder")},
 		{name: "follower-sees-none", want: "saw no leader", inspect: func([]driver.Entry) []driver.Entry { return nil }},
+		{name: "shard-moves", want: "leader.Spread gave up", inspect: showMembers(3)},
+		{name: "shards-uneven", want: "not spread evenly", inspect: showMembers(2)},
+		{
+			name: "shard-led-twice", want: `two holders: "` + ShardPrefix, inspect: showMembers(1),
+			answer: answerWith(takeOrRenew, "rival", ShardPrefix, driver.Answer{State: driver.Granted, Token: 1 << 62}),
+		},
+		{name: "member-left", want: "left at the store", answer: answerWith(driver.Free, "holder", SpreadGroup, driver.Answer{State: driver.Gone})},
 		{name: "correct-detached", onSQLite: true},
 		{name: "detached-taken", want: "got the detached lock", onSQLite: true, answer: answerWith(takeOrRenew, "rival", DetachedLock, granted)},
 		{name: "detached-lost", want: "was not resumed", onSQLite: true, resume: func(c *driver.Claim) { c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken} }},
@@ -107,6 +114,16 @@ func showOwner(owner string) func([]driver.Entry) []driver.Entry {
 			all[i].Owner = owner
 		}
 		return all
+	}
+}
+
+// showMembers makes leader.Spread count n processes.
+func showMembers(n int) func([]driver.Entry) []driver.Entry {
+	return func(all []driver.Entry) []driver.Entry {
+		if len(all) == 0 || !strings.HasPrefix(all[0].Name, SpreadGroup) {
+			return all
+		}
+		return slices.Repeat(all, n)[:n]
 	}
 }
 

@@ -1,0 +1,171 @@
+//go:build linux && !nospread
+
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/leader"
+)
+
+func init() { earlyFeatures = append(earlyFeatures, startSpread) }
+
+// shards leave a remainder among two members, and exactly one must move to a third.
+var shards = []string{ShardPrefix + "0", ShardPrefix + "1", ShardPrefix + "2"}
+
+// spread has the calls of leader.Spread. Each needs its own Locker, since Postgres counts sessions.
+type spread struct {
+	mu        sync.Mutex
+	members   []*member
+	movesLeft int // how many more terms Spread may end of its own accord
+}
+
+// member is a call of leader.Spread.
+type member struct {
+	role  string
+	leave context.CancelFunc
+	leads []string // guarded by spread.mu
+}
+
+// startSpread divides the shards between the holder and the rival. After the operation a third
+// member joins, which gets its share only if they still count the members.
+func startSpread(c *Cell) check {
+	s := &spread{movesLeft: math.MaxInt}
+	for _, role := range []string{"holder", "rival"} {
+		s.join(c, role, c.instance(role).fenced)
+	}
+	return check{
+		ready: func() {
+			c.Must(s.awaitEvenShares(c, awaitTimeout))
+			s.allowMoves(0)
+		},
+		recovered: func(after lock.Locker) {
+			if _, refused := c.exception(Refused); refused { // a deploy replaces the Lockers from before
+				s.leaveAll()
+			} else {
+				s.allowMoves(1)
+			}
+			s.join(c, "after", after)
+		},
+		last: func() {
+			// The locks of a lost session may have to expire.
+			if err := s.awaitEvenShares(c, lock.DefaultTTL+recoveryTimeout); err != nil {
+				c.problem("%v", err)
+			}
+		},
+	}
+}
+
+func (s *spread) join(c *Cell, role string, l lock.Locker) {
+	ctx, cancel := context.WithCancel(c.running)
+	m := &member{role: role, leave: cancel}
+	s.mu.Lock()
+	s.members = append(s.members, m)
+	s.mu.Unlock()
+	work := func(term context.Context, name string, _ leader.Term) error {
+		h, _ := lock.FromContext(term)
+		c.granted(h, c.tokenKind, c.highestToken(name))
+		s.beginTerm(m, name)
+		defer s.endTerm(m, name)
+		c.awaitLoss(term, h)
+		if ctx.Err() == nil && c.running.Err() == nil && h.Err() == nil && !s.useMove() {
+			c.observe(observation{outcome: LocksLost, lock: name, detail: fmt.Sprintf("leader.Spread gave up %q, which the %s still held", name, role)})
+		}
+		return term.Err()
+	}
+	c.work(func() {
+		switch err := leader.Spread(ctx, trackingLocker{l, &c.ledger}, SpreadGroup, shards, work); {
+		case errors.Is(err, lock.ErrRefused):
+			c.observe(observation{outcome: Refused, lock: SpreadGroup, detail: "leader.Spread ended: " + err.Error()})
+		case err != nil || ctx.Err() == nil:
+			c.problem("leader.Spread ended: %v", err)
+		}
+	})
+}
+
+func (s *spread) leaveAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range s.members {
+		m.leave()
+	}
+	s.members = nil
+}
+
+func (s *spread) beginTerm(m *member, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m.leads = append(m.leads, name)
+}
+
+func (s *spread) endTerm(m *member, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m.leads = slices.DeleteFunc(m.leads, func(led string) bool { return led == name })
+}
+
+func (s *spread) allowMoves(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.movesLeft = n
+}
+
+// useMove reports whether one more move was allowed.
+func (s *spread) useMove() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.movesLeft--
+	return s.movesLeft >= 0
+}
+
+func (s *spread) awaitEvenShares(c *Cell, timeout time.Duration) error {
+	began := time.Now()
+	var shares string
+	if !eventually(timeout, func() (even bool) {
+		shares, even = s.shares()
+		return even
+	}) {
+		return fmt.Errorf("the shards are not spread evenly after %v:%s", timeout, shares)
+	}
+	c.Note("waited %.1fs for even shares:%s", time.Since(began).Seconds(), shares)
+	return nil
+}
+
+// shares describes who leads what. They are even if each shard has one leader, and they differ by
+// one at most.
+func (s *spread) shares() (text string, even bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var led []string
+	var sizes []int
+	for _, m := range s.members {
+		led, sizes = append(led, m.leads...), append(sizes, len(m.leads))
+		text += fmt.Sprintf(" %s %v", m.role, m.leads)
+	}
+	slices.Sort(led)
+	return text, slices.Equal(led, shards) && slices.Max(sizes)-slices.Min(sizes) <= 1
+}
+
+// trackingLocker adds all locks of a member to the ledger, also those by which it is counted.
+type trackingLocker struct {
+	lock.Locker
+	ledger *ledger
+}
+
+func (l trackingLocker) Unwrap() lock.Locker { return l.Locker }
+
+func (l trackingLocker) TryAcquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
+	l.ledger.track(name)
+	h, err := l.Locker.TryAcquire(ctx, name, opts...)
+	if err == nil {
+		l.ledger.confirmLater(h)
+	}
+	return h, err
+}
