@@ -69,7 +69,7 @@ func (m *member) Inspect(ctx context.Context, name string) ([]driver.Entry, erro
 		return nil, driver.ErrUnavailable
 	}
 	if m.refused.Load() {
-		return nil, driver.ErrRefused
+		return nil, lock.ErrRefused
 	}
 	return m.Store.Inspect(ctx, name)
 }
