@@ -36,6 +36,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -191,10 +192,13 @@ func (c *candidate) campaign(ctx context.Context, name string, lead func(context
 	return err
 }
 
+var exiting sync.Mutex
+
 // watch ends the process if lead runs for too long after its lock has ended. The caller
 // calls the returned function when lead has returned.
 func (c *candidate) watch(h *lock.Handle) func() {
 	return c.whenOverdue(h.Context(), func() {
+		exiting.Lock() // for good: if many terms end together, one dump of the stacks is enough
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
 		panic(fmt.Sprintf("leader: %q still running %v after its term ended (%v); exiting to avoid two leaders\n\n%s",

@@ -85,8 +85,10 @@ func (b *balancer) sleep(ctx context.Context, due time.Time) {
 		select {
 		case w := <-b.workers.ended:
 			delete(b.workers.byName, w.name)
-			if !w.stopped {
+			if w.stopped.IsZero() {
 				b.search.addLost(w.name)
+			} else if time.Since(w.stopped) > stopWithin {
+				b.members.group.release(ctx) // until the next count: a change restarts the others' search
 			}
 			b.search.restart(b.searchTime())
 			due = time.Now().Add(shortestPause / 10) // many end together

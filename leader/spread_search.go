@@ -28,6 +28,7 @@ type search struct {
 
 	queue        []string // the rest of the pass
 	tried, found int      // in this pass
+	lastFind     int      // tried, when a name was last found
 }
 
 // restart begins a pass at once, and keeps the search fast for d.
@@ -63,7 +64,7 @@ func (s *search) beginPass(names []string, onlyLost bool) {
 	if onlyLost {
 		s.pause.Reset()
 	}
-	s.queue, s.tried, s.found = append(lost, others...), 0, 0
+	s.queue, s.tried, s.found, s.lastFind = append(lost, others...), 0, 0, 0
 }
 
 // batch returns the next names to try. It is so small that it seldom finds more than are missing:
@@ -71,7 +72,7 @@ func (s *search) beginPass(names []string, onlyLost bool) {
 func (s *search) batch(missing, held int) []string {
 	n := max(minSlowBatch, held/5)
 	if s.isFast() {
-		n = max(missing, missing*min(maxBatch, s.tried/(2*s.found+1)))
+		n = max(missing, missing*min(maxBatch, s.tried/(2*s.found+1)), s.tried-s.lastFind)
 	}
 	n = min(n, maxBatch, len(s.queue))
 	batch := s.queue[:n]
@@ -85,7 +86,9 @@ func (s *search) record(found []string, failed bool, nextCount time.Time) {
 	for _, name := range found {
 		delete(s.lost, name)
 	}
-	s.found += len(found)
+	if len(found) > 0 {
+		s.found, s.lastFind = s.found+len(found), s.tried
+	}
 	switch {
 	case !s.isFast() || failed && len(found) == 0:
 		s.due = nextCount

@@ -240,6 +240,23 @@ func TestSpread_WorkIgnoresRebalance_KeepsLockAndIsReported(t *testing.T) {
 	})
 }
 
+func TestSpread_OneOfManyStopsLate_IsFoundQuickly(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		var first atomic.Bool
+		g.work = func(ctx context.Context, _ *member, _ string) error {
+			<-ctx.Done()
+			if !first.Swap(true) {
+				time.Sleep(time.Minute)
+			}
+			return nil
+		}
+		g.start(9, shards(400))
+		g.join(shards(400))
+		g.expectEven("a join", time.Minute+evenWithin, 400, 40)
+	})
+}
+
 func TestSpread_WorkOutlivesLostLock_EndsProcess(t *testing.T) {
 	if os.Getenv("LEADER_TEST_HANGS") != "" {
 		virtualtime.Test(t, func(t *testing.T) {

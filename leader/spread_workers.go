@@ -32,7 +32,7 @@ type worker struct {
 	name    string
 	number  int // greater for a later worker
 	cancel  context.CancelFunc
-	stopped bool
+	stopped time.Time   // zero unless the name is to move
 	hung    atomic.Bool // with MayOverlap: the work has long outlived its lock
 }
 
@@ -132,7 +132,7 @@ func (ws *workers) call(ctx context.Context, w *worker, h *lock.Handle) {
 func (ws *workers) running() []*worker {
 	var all []*worker
 	for _, w := range ws.byName {
-		if !w.stopped && !w.hung.Load() {
+		if w.stopped.IsZero() && !w.hung.Load() {
 			all = append(all, w)
 		}
 	}
@@ -147,7 +147,7 @@ func (ws *workers) stopAbove(n int) {
 	}
 	slices.SortFunc(all, func(a, b *worker) int { return cmp.Compare(a.number, b.number) })
 	for _, w := range all[n:] {
-		w.stopped = true
+		w.stopped = time.Now()
 		w.cancel()
 	}
 }
