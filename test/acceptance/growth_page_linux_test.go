@@ -5,23 +5,28 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write what the growth benchmarks measure into docs/internals/growth.md")
+var update = flag.Bool("update", false, "write what the growth benchmarks and TestSpread measure into docs/internals/growth.md")
 
-// publish writes cells into docs/internals/growth.md, if the benchmark is to update it.
-func publish(b *testing.B, table string, key []string, column int, cells ...string) {
+var pageMu sync.Mutex
+
+// publish writes cells into docs/internals/growth.md, if the run is to update it.
+func publish(tb testing.TB, table string, key []string, column int, cells ...string) {
 	const page = "../../docs/internals/growth.md"
 	if !*update {
 		return
 	}
 	if testing.Short() {
-		b.Fatal("-update needs the full sizes: leave out -short")
+		tb.Fatal("-update needs the full sizes: leave out -short")
 	}
-	text, err := setCells(readFile(b, page), table, key, column, cells)
-	must(b, err)
-	writeFile(b, page, text, 0o644)
+	pageMu.Lock()
+	defer pageMu.Unlock()
+	text, err := setCells(readFile(tb, page), table, key, column, cells)
+	must(tb, err)
+	writeFile(tb, page, text, 0o644)
 }
 
 // setCells replaces cells, from column on, in the table's row that starts with key. A new row

@@ -40,6 +40,8 @@ const (
 
 	// subcommands is about half of acceptance.
 	subcommands = "^TestSubcommands$"
+	// spread takes minutes, and runs alone.
+	spread = "^TestSpread$"
 	// These set-ups of the operations matrix have stages of their own.
 	tableSetups = "table"
 	extraSetups = "^kubernetes|^s3|^mongodb"
@@ -111,7 +113,8 @@ var plan = []stage{
 		{in: "test/sim", skip: long + "|FindsPlantedFlaws", env: []string{"INTERLOCK_SIM=10s"}},
 	}},
 	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
-	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands)}},
+	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands+"|"+spread)}},
+	{"spread", fullTier(), []step{suite("acceptance", spread, "")}},
 	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
 	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups)+"|"+conditionCells)}},
 	{"operations-tables", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups), "-skip="+conditionCells)}}},
