@@ -97,7 +97,7 @@ func (cs *claimState) rival() (rival *claimState) {
 // excludes reports whether a try for other may not be sent while cs is at the server. s.mu is held.
 func (cs *claimState) excludes(other *claimState) bool {
 	if cs.key == other.key {
-		return !cs.shared || !other.shared || cs.phase == claimUndoing
+		return !cs.shared || !other.shared || cs.inDoubt && cs.phase != claimHeld // or overlapping tries could put off the undo for ever
 	}
 	return cs.key == other.queueKey
 }

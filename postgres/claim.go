@@ -13,13 +13,13 @@ import (
 //	from                         event                                           to
 //	claimNew                     it needs the answer to another claim first      claimBlocked
 //	claimNew, claimBlocked       its try is sent, or its waiter blocks           claimTaking
-//	claimNew, claimBlocked       the session refuses it, or its caller leaves    claimGone
 //	claimNew, claimTaking        a waiter or the server grants it                claimHeld
+//	claimNew, claimBlocked       the session refuses it, or its caller leaves    claimGone
 //	claimHeld                    Free, or the grant came after it was abandoned  claimReleasing
 //	claimHeld                    a waiter passes its lock on to its claims       claimGone
 //	claimReleasing               the server ends the session first               claimHeld
-//	claimTaking, claimReleasing  any other answer                                claimGone
 //	claimTaking, claimReleasing  the same, for the last claim of a lock inDoubt  claimUndoing
+//	claimTaking, claimReleasing  any other answer                                claimGone
 //	claimUndoing                 the answer                                      claimGone
 //
 // A claim that is at the server keeps its phase once the session has ended.

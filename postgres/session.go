@@ -20,9 +20,9 @@ import (
 //	from                   event                                             to
 //	sessionOpen            it is silent, unconfirmed or unused for too long  sessionDraining
 //	sessionOpen            another TTL needs room, or Close                  sessionDraining
-//	sessionDraining        Close, while work may still run under a lock      sessionAbandoned
-//	sessionDraining        its last user leaves, or Close                    sessionEnded
 //	any before the end     it fails or expires, or the primary changes       sessionEnded
+//	sessionDraining        its last user leaves, or Close                    sessionEnded
+//	sessionDraining        Close, while work may still run under a lock      sessionAbandoned
 //	sessionEnded           it had no locks, or the server has freed them     sessionFreed
 type sessionState uint8
 

@@ -144,6 +144,25 @@ func TestBatch_FailedReadersLeaveTheLockToTheLast(t *testing.T) {
 	}
 }
 
+func TestPlanAcquire_ReadersWaitForAnUndo(t *testing.T) {
+	s := &session{locks: make(map[int64]*claimState)}
+	failed, refused, late := &claimState{s: s, shared: true}, &claimState{s: s, shared: true}, &claimState{s: s, shared: true}
+	failed.planAcquire(nil)
+	refused.planAcquire(nil)
+	failed.applyError(errTimeout)
+	if late.planAcquire(nil) {
+		t.Fatal("a new reader puts off the undo")
+	}
+	refused.applyRow("f", lockTable{})
+	if refused.phase != claimUndoing || late.planAcquire(nil) {
+		t.Fatalf("during the undo the phases are %d and %d", refused.phase, late.phase)
+	}
+	refused.applyRow("t", lockTable{})
+	if !late.planAcquire(nil) {
+		t.Error("the reader is not sent after the undo")
+	}
+}
+
 func TestBatch_LabelsLeaveRoomInTheLockTable(t *testing.T) {
 	t.Parallel()
 	server := own(t, "max_locks_per_transaction=10", "max_connections=40")
