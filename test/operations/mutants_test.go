@@ -69,7 +69,7 @@ func mutants() []mutant {
 		{name: "period-repeats", want: "a period repeats", record: readAs(PeriodicJob, 0, nil)},
 		{name: "periods-stop", want: "no period succeeded", record: readAs(PeriodicJob, 0, lock.ErrUnavailable)},
 		{name: "follower-stale", want: "does not know the new leader", inspect: showOwner("holder")},
-		{name: "follower-sees-none", want: "saw no leader", inspect: func([]driver.Entry) []driver.Entry { return nil }},
+		{name: "follower-sees-none", want: "saw no leader", inspect: hideLeader},
 		{name: "shard-moves", want: "leader.Spread gave up", inspect: showMembers(3)},
 		{name: "shards-uneven", want: "not spread evenly", inspect: showMembers(2)},
 		{
@@ -115,6 +115,10 @@ func showOwner(owner string) func([]driver.Entry) []driver.Entry {
 		}
 		return all
 	}
+}
+
+func hideLeader(all []driver.Entry) []driver.Entry {
+	return slices.DeleteFunc(all, func(e driver.Entry) bool { return e.Name == LeaderLock })
 }
 
 // showMembers makes leader.Spread count n processes.
