@@ -203,8 +203,11 @@ func (c *Cell) checkRecovery() {
 
 // freeTimeout is how long a released lock may stay taken. It is too short for a lock to expire,
 // unless one was lost, or its Locker can no longer log in. That may first show in Close.
+// A new primary that may lack the latest record may also lack a release.
 func (c *Cell) freeTimeout() time.Duration {
-	if _, refused := c.exception(Refused); refused || len(c.observations(LocksLost)) > 0 {
+	_, refused := c.exception(Refused)
+	_, losesWrites := c.exception(PeriodsRepeat)
+	if refused || losesWrites || len(c.observations(LocksLost)) > 0 {
 		return lock.DefaultTTL + recoveryTimeout
 	}
 	return lock.DefaultTTL / 2
