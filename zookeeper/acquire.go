@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"strconv"
 	"strings"
 
@@ -44,97 +43,100 @@ func (p *claimState) take(ctx context.Context, c *driver.Claim) error {
 				return err
 			}
 		}
-		if p.node == "" {
-			if !c.Queue {
-				held := false
-				err := p.s.onOneConn(ctx, func() (err error) {
-					held, err = p.isHeld(ctx, c)
-					return err
-				})
-				if held || err != nil {
-					return err
-				}
-			}
-			if alone, err := p.enqueue(ctx, c); err != nil {
-				return err
-			} else if alone {
-				if err := p.grant(ctx, c); !errors.Is(err, zk.ErrNoNode) {
-					return err
-				}
-				continue // somebody deleted it
-			}
-		}
-		found, err := p.readQueue(ctx)
+		var pos position
+		err := p.s.onOneConn(ctx, func() (err error) {
+			pos, err = p.advance(ctx, c)
+			return err
+		})
 		if err != nil {
+			p.predecessors = nil
 			return err
 		}
-		if !found {
-			// An administrator deleted the node, or the server lags. A read after a
-			// transaction shows which.
-			p.node, p.inDoubt = "", true
-			continue
-		}
-		fits, prev := p.predecessors.fits(p.others)
-		if fits {
+		switch pos {
+		case posOutside:
+			return nil
+		case posBehind:
+			c.State = driver.Queued
+			if c.Queue {
+				return nil
+			}
+			// Another claim came between the read of the empty queue and this node.
+			if state, _ := p.free(ctx); state == driver.Gone {
+				p.node, p.inDoubt = "", false
+				c.State = driver.Held
+			}
+			return nil
+		case posFront:
 			if err := p.grant(ctx, c); !errors.Is(err, zk.ErrNoNode) {
 				return err
 			}
-			continue // its node was deleted meanwhile
+		case posMissing:
 		}
-		var before node
-		if prev == "" {
-			if left, err := p.watchQueue(ctx); err != nil {
-				return err
-			} else if left {
-				continue
-			}
-		} else {
-			node, ahead, err := p.s.watch(ctx, p.parent+"/"+prev)
-			if errors.Is(err, zk.ErrNoNode) {
-				continue // it has gone, or the server lags
-			}
-			if err != nil {
-				return classifyError(err, p.parent)
-			}
-			p.setWatcher(ahead)
-			if !p.behind(node.stat) {
-				delete(p.predecessors, prev)
-				continue
-			}
-			before = node
-		}
-		if len(p.predecessors) == 1 && prev != "" {
-			describe(c, before)
-		} else {
-			_, _ = p.holder(ctx, c, maps.Clone(p.predecessors)) // the holder is only information for people
-		}
-		if c.State = driver.Queued; c.Queue {
-			return nil
-		}
-		// Another claim came between the read of the empty queue and this node.
-		if state, _ := p.free(ctx); state == driver.Gone {
-			p.node, p.inDoubt = "", false
-			c.State = driver.Held
-		}
-		return nil
+		// Somebody deleted the node, or the server lags. A read after a transaction shows which.
+		p.node, p.inDoubt = "", true
 	}
 }
 
-// enqueue creates the node, and reports whether it is alone in the queue.
-func (p *claimState) enqueue(ctx context.Context, c *driver.Claim) (alone bool, err error) {
+// position is where a claim stands in its queue.
+type position int
+
+const (
+	posMissing position = iota // the server does not have its node
+	posOutside                 // it does not wait, and has made no node because the lock is held
+	posBehind                  // it has to wait, and has set a watch
+	posFront                   // it may take the lock
+)
+
+// advance creates the claim's node if there is none, and finds its position. The result holds
+// only if the connection has not changed meanwhile.
+func (p *claimState) advance(ctx context.Context, c *driver.Claim) (position, error) {
+	var found bool
+	var err error
+	switch fits, _ := p.predecessors.fits(p.others); {
+	case p.node == "":
+		missing := false
+		if !c.Queue {
+			held, err := p.isHeld(ctx, c)
+			missing = errors.Is(err, zk.ErrNoNode)
+			if held || err != nil && !missing {
+				return posOutside, classifyError(err, p.parent)
+			}
+		}
+		found, err = p.enqueue(ctx, c, missing)
+	case p.predecessors != nil && fits && p.turn.mustWrite():
+		found = true // or else that write fails
+	default:
+		found, err = p.readQueue(ctx)
+	}
+	for found && err == nil {
+		fits, prev := p.predecessors.fits(p.others)
+		if fits {
+			return posFront, nil
+		}
+		if left, err := p.watchAhead(ctx, c, prev); err != nil || !left {
+			return posBehind, err
+		}
+		found, err = p.readQueue(ctx)
+	}
+	return posMissing, err
+}
+
+// enqueue creates the node and finds its predecessors, as readQueue does. missing says that the
+// queue probably does not exist.
+func (p *claimState) enqueue(ctx context.Context, c *driver.Claim, missing bool) (found bool, err error) {
 	p.data = strconv.FormatInt(c.TTL.Milliseconds(), 10) + " " + c.Owner
 	p.predecessors, p.turn = nil, turn{}
 	path, acl := p.parent+"/"+nodeName(p.id, p.s.id, p.others), p.s.nodeACL(ctx)
-	missing := false
 	for range 10 {
+		var names []string
 		if missing {
-			alone, err = true, p.createQueue(ctx, path, acl)
+			names, err = p.createQueue(ctx, path, acl)
 		} else {
-			alone, err = p.joinQueue(ctx, path, acl)
+			names, err = p.joinQueue(ctx, path, acl)
 		}
 		switch {
 		case err == nil:
-			return alone, nil
+			return p.updatePredecessors(ctx, names)
 		case errors.Is(err, zk.ErrNoNode) && missing:
 			if err := p.s.makePrefix(ctx); err != nil {
 				return false, err
@@ -142,7 +144,7 @@ func (p *claimState) enqueue(ctx context.Context, c *driver.Claim) (alone bool, 
 		case errors.Is(err, zk.ErrNoNode), errors.Is(err, zk.ErrNodeExists):
 			missing = !missing
 		default:
-			p.inDoubt = !answered(err)
+			p.inDoubt = p.node == "" && !answered(err)
 			return false, classifyError(err, p.parent)
 		}
 	}
@@ -151,32 +153,32 @@ func (p *claimState) enqueue(ctx context.Context, c *driver.Claim) (alone bool, 
 
 // createQueue creates the queue together with its first node: the servers remove an empty
 // container only if it has had children. The write is there for its reply, which has the zxid.
-func (p *claimState) createQueue(ctx context.Context, path string, acl []zk.ACL) error {
+func (p *claimState) createQueue(ctx context.Context, path string, acl []zk.ACL) (names []string, err error) {
 	res, err := p.s.multi(ctx, create(p.parent, "", zk.FlagContainer, acl),
 		create(path, p.data, zk.FlagEphemeralSequential, acl), write(p.parent, "", anyVersion))
-	if err == nil {
-		p.node, p.zxid, p.madeParent = res[1].path, res[2].changed, true
+	if err != nil {
+		return nil, err
 	}
-	return err
+	p.node, p.zxid, p.madeParent = res[1].path, res[2].changed, true
+	return []string{baseName(p.node)}, nil
 }
 
-// joinQueue creates the node in an existing queue, and reads the queue's stat in the same round
-// trip. The node is alone if its creation is the last change there, and left one child.
-func (p *claimState) joinQueue(ctx context.Context, path string, acl []zk.ACL) (alone bool, err error) {
+// joinQueue creates the node in an existing queue, and lists the queue in the same round trip.
+func (p *claimState) joinQueue(ctx context.Context, path string, acl []zk.ACL) (names []string, err error) {
 	data := []byte(p.data)
 	creation, err := request[string](func(c *zk.Conn) (string, error) {
 		return c.Create(path, data, zk.FlagEphemeralSequential, acl)
 	}).begin(ctx, p.s, nil)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	queue, _ := p.s.stat(ctx, p.parent) // after an error the caller reads the queue
+	names, listErr := p.listQueue(ctx)
 	node, err := creation.await(ctx, p.s)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	p.node, p.zxid = node, creation.created
-	return queue.children == 1 && queue.childrenChanged == p.zxid, nil
+	return names, listErr
 }
 
 // grant completes the acquisition of a claim that is first or fits. The error is
@@ -227,11 +229,11 @@ func (p *claimState) search(ctx context.Context) (node string, zxid int64, err e
 	if err != nil {
 		return "", 0, err
 	}
-	names, err := p.s.children(ctx, p.parent)
+	names, err := p.listQueue(ctx)
 	if _, err := barrier.await(ctx, p.s); !answered(err) {
 		return "", 0, err
 	}
-	if err != nil && !errors.Is(err, zk.ErrNoNode) {
+	if err != nil {
 		return "", 0, classifyError(err, p.parent)
 	}
 	for _, name := range names {

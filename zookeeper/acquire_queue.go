@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/go-zookeeper/zk"
 
@@ -74,22 +73,25 @@ func (f predecessors) first() (first string) {
 // readQueue reads the queue, and reports whether it contains the claim's own node. If so, the
 // server knows all the nodes before it.
 func (p *claimState) readQueue(ctx context.Context) (found bool, err error) {
-	err = p.s.onOneConn(ctx, func() (err error) {
-		found, err = p.read(ctx)
-		return err
-	})
+	names, err := p.listQueue(ctx)
 	if err != nil {
-		p.predecessors = nil
-	}
-	return found, err
-}
-
-func (p *claimState) read(ctx context.Context) (found bool, err error) {
-	names, err := p.s.children(ctx, p.parent)
-	if err != nil && !errors.Is(err, zk.ErrNoNode) {
 		return false, classifyError(err, p.parent)
 	}
-	own := p.node[strings.LastIndexByte(p.node, '/')+1:]
+	return p.updatePredecessors(ctx, names)
+}
+
+// listQueue returns the names in the queue. A missing queue has none.
+func (p *claimState) listQueue(ctx context.Context) ([]string, error) {
+	names, err := p.s.children(ctx, p.parent)
+	if errors.Is(err, zk.ErrNoNode) {
+		return nil, nil
+	}
+	return names, err
+}
+
+// updatePredecessors is readQueue for names that were just listed.
+func (p *claimState) updatePredecessors(ctx context.Context, names []string) (found bool, err error) {
+	own := baseName(p.node)
 	if !slices.Contains(names, own) {
 		return false, nil
 	}
@@ -130,23 +132,34 @@ func (p *claimState) behind(other stat) bool {
 }
 
 // isHeld reports whether another claim has the lock, and sets the answer to Held if so.
-func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (bool, error) {
-	stat, err := p.s.stat(ctx, p.parent)
-	switch {
-	case errors.Is(err, zk.ErrNoNode):
-		return false, nil
-	case err != nil:
-		return false, classifyError(err, p.parent)
-	case stat.children == 0:
-		return false, nil
+// The error is ErrNoNode if the queue does not exist.
+func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, err error) {
+	all, err := p.blockers(ctx)
+	if len(all) == 0 {
+		return false, err
 	}
-	// The server may lag, and the lock be free: let it catch up.
-	var names []string
-	if err = p.s.sync(ctx, p.parent); err == nil {
-		names, err = p.s.children(ctx, p.parent)
+	// The server may lag, and the lock be free. It catches up before it answers the next read.
+	caughtUp, err := syncPath(p.parent).begin(ctx, p.s, nil)
+	if err != nil {
+		return false, err
 	}
-	if err != nil && !errors.Is(err, zk.ErrNoNode) {
-		return false, classifyError(err, p.parent)
+	if p.others > 0 { // one live node is not enough to refuse it
+		all, err = p.blockers(ctx)
+	}
+	if err == nil {
+		held, err = p.holder(ctx, c, all)
+	}
+	if _, err := caughtUp.await(ctx, p.s); err != nil {
+		return false, err
+	}
+	return held, err
+}
+
+// blockers returns the nodes in the queue, or none if the claim would fit beside them.
+func (p *claimState) blockers(ctx context.Context) (predecessors, error) {
+	names, err := p.s.children(ctx, p.parent)
+	if err != nil {
+		return nil, err
 	}
 	all := make(predecessors)
 	for _, name := range names {
@@ -155,9 +168,9 @@ func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (bool, error) 
 		}
 	}
 	if fits, _ := all.fits(p.others); fits {
-		return false, nil
+		clear(all)
 	}
-	return p.holder(ctx, c, all)
+	return all, nil
 }
 
 // holder looks for the first live node in all. If there is one it sets the answer to
@@ -168,7 +181,7 @@ func (p *claimState) holder(ctx context.Context, c *driver.Claim, all predecesso
 		node, err := p.s.get(ctx, p.parent+"/"+first)
 		switch {
 		case err != nil && !errors.Is(err, zk.ErrNoNode):
-			return false, classifyError(err, p.parent)
+			return false, err
 		case err == nil && node.ephemeral():
 			c.State = driver.Held
 			describe(c, node)

@@ -216,10 +216,11 @@ func (c *client) isNew() bool {
 }
 
 // awaitConn waits for a connection that is not stalled. It fails when all servers have been tried
-// in vain since the call began. With forever it keeps waiting, does not shorten the pauses between
-// rounds, and takes a stalled connection too.
+// in vain since the call began, or after requestTimeout. With forever it keeps waiting, does not
+// shorten the pauses between rounds, and takes a stalled connection too.
 func (c *client) awaitConn(ctx context.Context, forever bool) (*serverConn, error) {
 	until := 0
+	var cancel context.CancelFunc
 	for {
 		c.mu.Lock()
 		l, cause, err, changed := c.conn, c.cause, c.lastErr, c.changed
@@ -245,6 +246,10 @@ func (c *client) awaitConn(ctx context.Context, forever bool) (*serverConn, erro
 			case c.wanted <- struct{}{}:
 			default:
 			}
+		}
+		if cancel == nil && !forever { // only now, since most calls do not wait
+			ctx, cancel = context.WithTimeout(ctx, requestTimeout) //nolint:fatcontext // at most once
+			defer cancel()
 		}
 		select {
 		case <-changed:

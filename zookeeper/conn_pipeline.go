@@ -175,7 +175,7 @@ func (l *serverConn) closeSession() *call {
 func (l *serverConn) enqueue(c *call, op int32, body packet) {
 	c.xid, c.op = l.c.xid.Add(1)&0x7fffffff, op
 	l.calls = append(l.calls, c)
-	l.out = append(l.out, append(packet{}.int(c.xid, op), body...).frame()...)
+	l.out = append(packet(l.out).int(int32(8+len(body)), c.xid, op), body...)
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -225,13 +225,14 @@ func (l *serverConn) dispatch(a *decoder) ([]byte, error) {
 	l.recordRead()
 	switch {
 	case xid == xidEvent:
-		a.int() // what happened
+		event := zk.EventType(a.int())
 		a.int() // the session's state
 		path := a.text()
 		if a.bad {
 			return nil, errProtocol
 		}
 		for _, n := range l.watches[path] {
+			n.deleted.Store(event == zk.EventNodeDeleted)
 			n.fire()
 		}
 		delete(l.watches, path)
@@ -268,7 +269,8 @@ func (l *serverConn) dispatch(a *decoder) ([]byte, error) {
 	l.c.st.rtt.Observe(driver.Now().Sub(c.at))
 	if c.queued != nil {
 		c.failure = codeError(failure)
-		return append(packet{}.int(c.libXID).long(0).int(code), body...).frame(), nil
+		size := 16 + len(body)
+		return append(make(packet, 0, 4+size).int(int32(size), c.libXID).long(0).int(code), body...), nil
 	}
 	c.err = codeError(code)
 	close(c.done)

@@ -44,6 +44,9 @@ func nodeName(id string, session int64, others int) string {
 	return name + "~"
 }
 
+// baseName returns the last part of a node's path.
+func baseName(path string) string { return path[strings.LastIndexByte(path, '/')+1:] }
+
 // othersOf returns how many may hold the lock beside a node's acquisition.
 func othersOf(name string) int {
 	head, _, _ := strings.Cut(name, "~")

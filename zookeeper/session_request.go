@@ -27,8 +27,6 @@ func (r request[T]) begin(ctx context.Context, s *session, n *watcher) (*pending
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	l, err := s.awaitConn(ctx, false)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
@@ -102,9 +100,7 @@ func readAll[T any](ctx context.Context, s *session, paths []string, read func(s
 // onOneConn calls do, which makes several reads, and fails if the connection changed
 // meanwhile: another server may lag, and not know an existing node.
 func (s *session) onOneConn(ctx context.Context, do func() error) error {
-	connecting, cancel := context.WithTimeout(ctx, requestTimeout)
-	l, err := s.awaitConn(connecting, false)
-	cancel()
+	l, err := s.awaitConn(ctx, false)
 	if err != nil {
 		return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
@@ -121,7 +117,7 @@ func statOf(s *zk.Stat) stat {
 	if s == nil {
 		return stat{}
 	}
-	return stat{created: s.Czxid, changed: s.Mzxid, ctime: s.Ctime, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner, children: s.NumChildren, childrenChanged: s.Pzxid}
+	return stat{created: s.Czxid, changed: s.Mzxid, ctime: s.Ctime, mtime: s.Mtime, version: s.Version, owner: s.EphemeralOwner}
 }
 
 // node is a node's content and stat.
@@ -149,6 +145,10 @@ func getChildren(path string) request[[]string] {
 		names, _, err := c.Children(path)
 		return names, err
 	}
+}
+
+func syncPath(path string) request[string] {
+	return func(c *zk.Conn) (string, error) { return c.Sync(path) }
 }
 
 func (s *session) stat(ctx context.Context, path string) (stat, error) {
@@ -189,7 +189,7 @@ func (s *session) delete(ctx context.Context, path string, version int32) error 
 
 // sync lets the connected server apply all earlier transactions.
 func (s *session) sync(ctx context.Context, path string) error {
-	_, err := request[string](func(c *zk.Conn) (string, error) { return c.Sync(path) }).do(ctx, s)
+	_, err := syncPath(path).do(ctx, s)
 	return err
 }
 
@@ -241,15 +241,12 @@ func transaction(ops ...op) request[[]result] {
 
 // stat has the fields of a node's stat that matter here.
 type stat struct {
-	created  int64 // the transaction that created it: its czxid
-	ctime    int64 // when that was, like mtime
-	changed  int64 // the transaction that last wrote it: its mzxid
-	mtime    int64 // when that was, in milliseconds since 1970 by the leader's clock
-	version  int32 // the number of writes
-	owner    int64 // its session, if it is ephemeral
-	children int32
-
-	childrenChanged int64 // the transaction that last created or deleted a child: its pzxid
+	created int64 // the transaction that created it: its czxid
+	ctime   int64 // when that was, like mtime
+	changed int64 // the transaction that last wrote it: its mzxid
+	mtime   int64 // when that was, in milliseconds since 1970 by the leader's clock
+	version int32 // the number of writes
+	owner   int64 // its session, if it is ephemeral
 }
 
 // ephemeral reports whether the node ends with a session. A container has a special value

@@ -3,8 +3,10 @@ package zookeeper
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -22,6 +24,9 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 			p.evictDeadWaiter(ctx)
 			continue
 		case <-p.ahead.fired:
+			if p.ahead.deleted.Load() {
+				delete(p.predecessors, baseName(p.ahead.path))
+			}
 		case <-ctx.Done():
 		}
 		look.Stop()
@@ -35,6 +40,35 @@ func (p *claimState) setWatcher(ahead *watcher) {
 		p.ahead.drop()
 	}
 	p.ahead = ahead
+}
+
+// watchAhead sets a watch on the predecessor prev, or on the queue if that is empty, and describes
+// the holder in c. It reports whether a predecessor has already left.
+func (p *claimState) watchAhead(ctx context.Context, c *driver.Claim, prev string) (left bool, err error) {
+	if prev == "" {
+		if left, err := p.watchQueue(ctx); left || err != nil {
+			return left, err
+		}
+	} else {
+		node, ahead, err := p.s.watch(ctx, p.parent+"/"+prev)
+		if errors.Is(err, zk.ErrNoNode) {
+			return true, nil
+		}
+		if err != nil {
+			return false, classifyError(err, p.parent)
+		}
+		p.setWatcher(ahead)
+		if !p.behind(node.stat) {
+			delete(p.predecessors, prev)
+			return true, nil
+		}
+		if len(p.predecessors) == 1 {
+			describe(c, node)
+			return false, nil
+		}
+	}
+	_, _ = p.holder(ctx, c, maps.Clone(p.predecessors)) // the holder is only information for people
+	return false, nil
 }
 
 // watchQueue sets a watch on the queue, which ends when a node comes or goes. It reports
@@ -62,6 +96,8 @@ type watcher struct {
 	path  string
 	fired chan struct{} // closed in each of these cases
 	once  sync.Once
+
+	deleted atomic.Bool // the server has reported the deletion of the node
 }
 
 func (n *watcher) fire() { n.once.Do(func() { close(n.fired) }) }

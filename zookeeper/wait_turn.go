@@ -44,6 +44,9 @@ type turn struct {
 	dead    int            // how many dead nodes in a row were deleted
 }
 
+// mustWrite reports whether the claim has to write its node before it takes the lock.
+func (t *turn) mustWrite() bool { return t.marked && t.version <= waitingVersion }
+
 // nextCheck returns when to call evictDeadWaiter again.
 func (p *claimState) nextCheck() time.Duration {
 	switch t := &p.turn; {
@@ -79,7 +82,7 @@ func (p *claimState) evictDeadWaiter(ctx context.Context) {
 		}
 		t.next = "" // if it still exists, its time starts again
 	}
-	if found, err := p.read(ctx); !found || err != nil {
+	if found, err := p.readQueue(ctx); !found || err != nil {
 		return
 	}
 	names := p.predecessors.turns()
@@ -109,7 +112,7 @@ func (p *claimState) evictDeadWaiter(ctx context.Context) {
 // takeTurn removes the node's mark as waiting. The error is ErrNoNode if the node was
 // deleted before that.
 func (p *claimState) takeTurn(ctx context.Context) error {
-	if t := p.turn; t.marked && t.version <= waitingVersion {
+	if p.turn.mustWrite() {
 		return p.write(ctx)
 	}
 	return nil
