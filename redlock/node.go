@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -57,13 +58,13 @@ type conditions struct {
 	mark    string
 	latest  int64
 	sent    driver.Instant // zero if the request was not written
-	written func()         // sets latest and sent
+	written func()         // sets latest and sent; nil if latest is fixed
 }
 
 // MarshalBinary returns latest. go-redis calls it as it writes the request, so the time to
 // connect does not count.
 func (t *conditions) MarshalBinary() ([]byte, error) {
-	if t != noGrants {
+	if t.written != nil {
 		t.written()
 	}
 	return strconv.AppendInt(nil, t.latest, 10), nil
@@ -74,7 +75,11 @@ func (t *conditions) String() string { return "<deadline>" } // for a hook that 
 // noGrants allows no locks to be taken. It is for all other operations.
 var noGrants = new(conditions)
 
-// exec sends operations, and returns the answer to each, and the server's time.
+// pastDeadline allows none either, but makes the server read its clock.
+var pastDeadline = &conditions{latest: 1}
+
+// exec sends operations, and returns the answer to each, and the server's time, which may be 0
+// with noGrants.
 func (n *node) exec(ctx context.Context, t *conditions, operations []operation) (answers []any, clock time.Duration, err error) {
 	var room [16]any
 	args := append(room[:0], &n.mark)
@@ -90,13 +95,19 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 	if r.Err() != nil {
 		return nil, 0, redisconn.OutOfTime(ctx, r.Err())
 	}
-	answers, _ = r.Val().([]any)
+	switch reply := r.Val().(type) {
+	case []any:
+		answers = reply
+	case int64:
+		answers = slices.Repeat([]any{int64(1)}, 1+len(operations))
+		answers[0] = r.Val()
+	}
 	if len(answers) != 1+len(operations) {
 		return nil, 0, fmt.Errorf("%w: unexpected reply %v", driver.ErrUnsupported, r.Val())
 	}
 	us, _ := answers[0].(int64)
 	clock = time.Duration(us) * time.Microsecond
-	if t != noGrants {
+	if t.written != nil {
 		n.quarantine.observeClock(sample{t.sent, driver.Now(), clock})
 	}
 	return answers[1:], clock, nil

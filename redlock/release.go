@@ -118,6 +118,14 @@ func (h *claimState) needsRelease(i int) bool {
 	return !h.over || h.nodes[i].left || h.nodes[i].late != 0
 }
 
+// hasUnanswered reports whether server i may still carry out a request that had no answer. Only
+// its clock can rule that out.
+func (h *claimState) hasUnanswered(i int) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.nodes[i].late != 0
+}
+
 // pendingRelease returns the request by which server i frees what is over or given back.
 func (h *claimState) pendingRelease(i int) (op any, number int64) {
 	h.mu.Lock()

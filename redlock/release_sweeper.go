@@ -219,8 +219,12 @@ func (n *node) release(ctx context.Context, states []*claimState) (again []*clai
 	if len(asked) == 0 {
 		return nil
 	}
+	t := noGrants
+	if slices.ContainsFunc(asked, func(h *claimState) bool { return h.hasUnanswered(n.i) }) {
+		t = pastDeadline
+	}
 	began := time.Now()
-	answers, clock, err := n.exec(ctx, noGrants, operations)
+	answers, clock, err := n.exec(ctx, t, operations)
 	if err == nil {
 		n.sweeper.rtt.Observe(time.Since(began))
 	}

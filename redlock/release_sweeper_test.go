@@ -67,3 +67,45 @@ func TestSweeper_OverlapsRequestsToADistantServer(t *testing.T) {
 		return w.running == 0
 	})
 }
+
+func TestRelease_RepeatsOnlyWhileALostRequestMayArrive(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 1, testserver.RedisOptions{})
+	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
+	for name, c := range map[string]struct {
+		deadline int64
+		repeats  int
+	}{
+		"no lost request": {0, 0},
+		"past deadline":   {time.Now().Add(-time.Hour).UnixMilli(), 0},
+		"future deadline": {time.Now().Add(time.Hour).UnixMilli(), 1},
+	} {
+		claim := expect.NewClaim(s, name)
+		claim.TTL = time.Minute
+		must(t, claim.Take(expect.Context(t)))
+		state := s.stateOf(&claim.Claim)
+		state.mu.Lock()
+		state.nodes[0].late = c.deadline
+		state.mu.Unlock()
+		state.end()
+		if again := s.nodes[0].release(expect.Context(t), []*claimState{state}); len(again) != c.repeats {
+			t.Errorf("%s: %d releases are repeated, want %d", name, len(again), c.repeats)
+		}
+		must(t, state.freeAnswer().Err)
+	}
+}
+
+func TestRelease_DoesNotReadTheClock(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 1, testserver.RedisOptions{})
+	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
+	claim := expect.NewClaim(s, "n")
+	claim.TTL = time.Minute
+	must(t, claim.Take(expect.Context(t)))
+	state := s.stateOf(&claim.Claim)
+	answers, clock, err := s.nodes[0].exec(expect.Context(t), noGrants, []operation{{opFree, &state.keys, &state.id, new(int64(1))}})
+	must(t, err)
+	if len(answers) != 1 || answers[0] != int64(1) || clock != 0 {
+		t.Errorf("got %v at %v, want [1] without a time", answers, clock)
+	}
+}

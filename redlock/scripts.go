@@ -40,6 +40,9 @@ const (
 // they need no functions, whose definition costs time in each run. For the same reason constant
 // arguments are strings: the server would format a number with printf.
 //
+// Arrays and TIME are costly too. A reply that is only the time says that each result is 1. If the
+// deadline is 0, the time may be 0: the clock was not read.
+//
 // It must also run on Lua 5.4, where math.max does not convert strings. The first line lets
 // Dragonfly accept the keys that the script derives from a lock's.
 //
@@ -48,10 +51,10 @@ const (
 // of the channels; this store's channel; then for each operation its name, its two arguments,
 // and lockKeys.base.
 var lockScript = redisconn.NewScript(`--!df flags=allow-undeclared-keys
-local t = redis.call('TIME')
-local ms, us = t[1] * 1000 + math.floor(t[2] / 1000), t[1] * 1000000 + t[2]
+local t = ARGV[2] ~= '0' and redis.call('TIME')
+local us = t and t[1] * 1000000 + t[2] or 0
 
-local refusal = ms > tonumber(ARGV[2]) and 'late'
+local refusal = (not t or us > ARGV[2] * 1000 + 999) and 'late'
 if not refusal and ARGV[1] ~= '' then
   local mark = redis.call('GET', KEYS[1])
   refusal = mark ~= ARGV[1] and 'mark ' .. (mark or 'none')
@@ -67,11 +70,15 @@ for i = 2, #KEYS do
     local value = redis.pcall('GET', key)
     reply = type(value) == 'string' and string.sub(value, 1, #entry) == entry and redis.call('DEL', key)
   end
-  replies[i], done = reply, done and reply
+  replies[i], done = reply, done and reply == 1
 end
 if done then
-  return replies
+  return us
 end
+
+t = t or redis.call('TIME')
+replies[1] = t[1] * 1000000 + t[2]
+local ms = t[1] * 1000 + math.floor(t[2] / 1000)
 ` + stateLua + readersLua + queueLua + operationsLua + counterLua + `
 local function run(key, op, entry, n, base)
   local value = redis.pcall('GET', key)
