@@ -18,7 +18,7 @@ import (
 //	claimHeld                    Free, or the grant came after it was abandoned  claimReleasing
 //	claimHeld                    a waiter passes its lock on to its claims       claimGone
 //	claimReleasing               the server ends the session first               claimHeld
-//	claimTaking, claimReleasing  the same, for the last claim of a lock inDoubt  claimUndoing
+//	claimTaking, claimReleasing  it ends as the last claim of a lock in doubt    claimUndoing
 //	claimTaking, claimReleasing  any other answer                                claimGone
 //	claimUndoing                 the answer                                      claimGone
 //
