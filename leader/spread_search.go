@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	maxBatch     = 128
-	minSlowBatch = 8
+	maxBatch = 128
+	minBatch = 8
 	// The pause between two passes grows while they find nothing.
 	minPassPause = 200 * time.Millisecond
 	maxPassPause = 2 * time.Second
@@ -26,14 +26,22 @@ type search struct {
 	due       time.Time // of the next batch
 	pause     backoff.Exponential
 
-	queue        []string // the rest of the pass
-	tried, found int      // in this pass
-	lastFind     int      // tried, when a name was last found
+	failures int // of batches since the restart
+	pass
+}
+
+// pass is one try of each name.
+type pass struct {
+	queue        []string // the rest
+	tried, found int
+	lastFind     int  // tried, when a name was last found
+	fast         bool // it began at full speed, and so it ends
+	failed       bool // a try has failed, so another pass must follow
 }
 
 // restart begins a pass at once, and keeps the search fast for d.
 func (s *search) restart(d time.Duration) {
-	s.queue, s.due = nil, time.Now()
+	s.queue, s.due, s.failures = nil, time.Now(), 0
 	s.speedUp(d)
 }
 
@@ -42,7 +50,7 @@ func (s *search) speedUp(d time.Duration) {
 	s.pause = backoff.Exponential{Min: minPassPause, Max: maxPassPause}
 }
 
-func (s *search) isFast() bool { return time.Now().Before(s.fastUntil) }
+func (s *search) isFast() bool { return time.Now().Before(s.fastUntil) || s.fast && len(s.queue) > 0 }
 
 func (s *search) addLost(name string) {
 	if s.lost == nil {
@@ -64,17 +72,17 @@ func (s *search) beginPass(names []string, onlyLost bool) {
 	if onlyLost {
 		s.pause.Reset()
 	}
-	s.queue, s.tried, s.found, s.lastFind = append(lost, others...), 0, 0, 0
+	s.pass = pass{queue: append(lost, others...), fast: s.isFast()}
 }
 
 // batch returns the next names to try. It is so small that it seldom finds more than are missing:
 // the surplus would be given back after others had seen it held.
 func (s *search) batch(missing, held int) []string {
-	n := max(minSlowBatch, held/5)
+	n := max(minBatch, held/5)
 	if s.isFast() {
 		n = max(missing, missing*min(maxBatch, s.tried/(2*s.found+1)), s.tried-s.lastFind)
 	}
-	n = min(n, maxBatch, len(s.queue))
+	n = min(n, max(minBatch, maxBatch>>s.failures), len(s.queue)) // a store near a limit may still serve fewer
 	batch := s.queue[:n]
 	s.queue, s.tried = s.queue[n:], s.tried+n
 	return batch
@@ -88,6 +96,13 @@ func (s *search) record(found []string, failed bool, nextCount time.Time) {
 	}
 	if len(found) > 0 {
 		s.found, s.lastFind = s.found+len(found), s.tried
+	}
+	if failed {
+		s.failed = true
+		s.failures++
+	}
+	if next := time.Now().Add(2 * maxPassPause); s.fast && s.failed && next.After(s.fastUntil) {
+		s.fastUntil = next
 	}
 	switch {
 	case !s.isFast() || failed && len(found) == 0:
