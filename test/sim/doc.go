@@ -2,8 +2,10 @@
 // and looks for what no fault excuses. The clients are package redis's and package
 // redlock's own, over go-redis; the servers are miniredis, which runs the real
 // scripts. A smaller world, in engine_test.go, has the engine alone over a store in
-// memory, or over package lease. A world's calls and faults come from its seed. The Go
-// runtime orders the events of one instant at random, so a seed can take several courses.
+// memory, or over package lease; spread_test.go runs leader.Spread there.
+//
+// A world's calls and faults come from its seed. The Go runtime orders the events of one instant at
+// random, so a seed can take several courses.
 //
 // Only tests import it.
 package sim

@@ -45,10 +45,10 @@ type world struct {
 }
 
 // storesOf returns the store of each of a world's Lockers.
-type storesOf func(*world) func(locker int) driver.Store
+type storesOf func(*world) func(locker int, cut *partition) driver.Store
 
-func memoryStores(w *world) func(int) driver.Store {
-	return func(i int) driver.Store { return wire{w, i%2 == 1, new(partition)} }
+func memoryStores(w *world) func(int, *partition) driver.Store {
+	return func(i int, cut *partition) driver.Store { return wire{w, i%2 == 1, cut} }
 }
 
 // hold is a lock in the hands of some caller.
@@ -77,6 +77,24 @@ func (w *world) violatedAt(name, format string, args ...any) {
 	if w.broken == "" {
 		w.broken, w.told = fmt.Sprintf(format, args...), w.history.last(name, 60)
 	}
+}
+
+// broke is violatedAt for a Rule.
+func (w *world) broke(rule Rule, name, format string, args ...any) {
+	w.violatedAt(name, "%s: %s", rule, fmt.Sprintf(format, args...))
+}
+
+func (w *world) isBroken() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.broken != ""
+}
+
+func (w *world) pauseServer(d time.Duration) {
+	w.history.note("", "the server stops for %v", d)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.paused = time.Now().Add(d)
 }
 
 func (w *world) chance(percent int) bool {
@@ -357,7 +375,7 @@ func (w *world) run(t *testing.T) {
 	store := w.stores(w)
 	for i := range lockers {
 		// Without a Logger, jobs on skewed clocks would warn through slog.Default.
-		l, err := lock.New(store(i), lock.Owner(fmt.Sprint("locker ", i)), lock.Logger(slog.New(slog.DiscardHandler)))
+		l, err := lock.New(store(i, new(partition)), lock.Owner(fmt.Sprint("locker ", i)), lock.Logger(slog.New(slog.DiscardHandler)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -373,11 +391,7 @@ func (w *world) run(t *testing.T) {
 		rng := rand.New(rand.NewPCG(w.seed, 1000))
 		for time.Now().Before(until) {
 			time.Sleep(time.Duration(rng.Int64N(int64(20 * time.Second))))
-			pause := time.Duration(rng.Int64N(int64(6 * time.Second)))
-			w.history.note("", "the server stops for %v", pause)
-			w.mu.Lock()
-			w.paused = time.Now().Add(pause)
-			w.mu.Unlock()
+			w.pauseServer(time.Duration(rng.Int64N(int64(6 * time.Second))))
 		}
 	})
 	wg.Wait()

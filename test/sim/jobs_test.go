@@ -25,9 +25,7 @@ func (w *world) startJobs(wg *sync.WaitGroup, lockers []lock.Locker, until time.
 	if w.flaw != "" && !strings.HasPrefix(w.flaw, jobFlaw) {
 		return
 	}
-	j := &jobs{history: &w.history, fail: func(rule Rule, name, format string, args ...any) {
-		w.violatedAt(name, "%s: %s", rule, fmt.Sprintf(format, args...))
-	}}
+	j := &jobs{history: &w.history, fail: w.broke}
 	for i := range 2 * len(lockers) {
 		wg.Go(func() {
 			alive, cancel := context.WithDeadline(context.Background(), until)
@@ -37,18 +35,22 @@ func (w *world) startJobs(wg *sync.WaitGroup, lockers []lock.Locker, until time.
 	}
 }
 
-// partition delays all requests of one client, for longer than a TTL at times. It
-// begins with a release of the lock that has tickets: another process may resume that meanwhile.
+// partition delays all requests of one client, for longer than a TTL at times.
 type partition struct{ until time.Time } // under world.mu
 
+// mayBegin is for a release of the lock that has tickets: another process may resume that meanwhile.
 func (p *partition) mayBegin(w *world, name, who string) {
 	if name == deployName && w.chance(15) {
 		d := w.upTo(8 * time.Second)
 		w.history.note(deployName, "%s is cut off for %v", who, d)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		p.until = later(p.until, time.Now().Add(d))
+		p.begin(w, d)
 	}
+}
+
+func (p *partition) begin(w *world, d time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.until = later(p.until, time.Now().Add(d))
 }
 
 func (p *partition) delay(w *world) {

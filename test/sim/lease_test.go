@@ -136,7 +136,8 @@ func (r *records) cutOffStandby(d time.Duration) {
 // remoteRecords is one client's way to the records, over the world's network.
 type remoteRecords struct {
 	*records
-	w *world
+	w   *world
+	cut *partition
 }
 
 // roundTrip lets a request arrive late, twice or never, even after its caller has left.
@@ -164,7 +165,10 @@ func (r remoteRecords) Read(ctx context.Context, keys []string) ([]lease.Snapsho
 	if r.w.chance(20) {
 		r.deleteUnused()
 	}
-	return roundTrip(ctx, r.w, 1, func() ([]lease.Snapshot, error) { return r.records.Read(ctx, keys) })
+	return roundTrip(ctx, r.w, 1, func() ([]lease.Snapshot, error) {
+		r.cut.delay(r.w)
+		return r.records.Read(ctx, keys)
+	})
 }
 
 func (r remoteRecords) Write(ctx context.Context, changes []lease.Change) (receipts []lease.Receipt, _ error) {
@@ -183,7 +187,10 @@ func (r remoteRecords) Write(ctx context.Context, changes []lease.Change) (recei
 	if r.w.chance(1) && r.w.chance(50) {
 		r.cutOffStandby(r.w.upTo(6 * time.Second))
 	}
-	c, err := roundTrip(ctx, r.w, 1, func() (commit, error) { return r.write(changes), nil })
+	c, err := roundTrip(ctx, r.w, 1, func() (commit, error) {
+		r.cut.delay(r.w)
+		return r.write(changes), nil
+	})
 	receipts = c.receipts
 	trusted := c.replicated || r.flaw == "a write is confirmed without the standby" ||
 		r.flaw == jobFlaw+"a record is confirmed without the standby" && changes[0].Key == lease.SuccessKey("", jobName)
@@ -247,7 +254,7 @@ var leaseTraits = driver.Traits{Guarantees: driver.Guarantees{Backend: "lease", 
 
 // leaseStores gives a world package lease in place of the memory store. The seed chooses
 // between a fine clock with polling and patches or peeks, a coarse one with watches, and a bucket.
-func leaseStores(w *world) func(int) driver.Store {
+func leaseStores(w *world) func(int, *partition) driver.Store {
 	storage := newRecords(time.Microsecond)
 	if w.seed%2 == 1 && w.flaw != "a patch ignores its conditions" || w.flaw == "the clock is coarser than it says" {
 		storage.resolution = time.Second
@@ -256,23 +263,24 @@ func leaseStores(w *world) func(int) driver.Store {
 	if storage.isBucket {
 		w.firstToken = storage.resolution
 	}
-	return func(i int) driver.Store {
+	return func(i int, cut *partition) driver.Store {
+		remote := remoteRecords{storage, w, cut}
 		config := lease.Config{Traits: leaseTraits, Resolution: storage.resolution, Batch: 1 + i, RenewBatch: 3, Parallel: 2}
 		if w.flaw == "the clock is coarser than it says" {
 			config.Resolution = 0
 		}
 		if storage.isBucket {
 			config.VersionsRecur, config.ClockFloor = true, true
-			return withTokens{lease.New(remoteRecords{storage, w}, config)}
+			return withTokens{lease.New(remote, config)}
 		}
 		if storage.resolution == time.Second {
-			return lease.New(watchedRecords{remoteRecords{storage, w}}, config)
+			return lease.New(watchedRecords{remote}, config)
 		}
 		if w.seed%8 == 4 && w.flaw == "" {
-			return lease.New(peekedRecords{remoteRecords{storage, w}, new(sync.Map)}, config)
+			return lease.New(peekedRecords{remote, new(sync.Map)}, config)
 		}
 		config.Patches = w.seed%8 != 0 || i > 0 || w.flaw == "a patch ignores its conditions"
-		return lease.New(remoteRecords{storage, w}, config)
+		return lease.New(remote, config)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 const (
 	engineSeeds = 200
 	leaseSeeds  = 100
+	spreadSeeds = 12
 	worldSeeds  = 3
 	shortSeeds  = 4 // with -short
 )
@@ -45,34 +46,37 @@ func seeds(t *testing.T, n uint64) iter.Seq[uint64] {
 	}
 }
 
+// scenario is what the clients of a world do.
+type scenario func(*world, *testing.T)
+
 // play plays one history.
-func play(t *testing.T, stores storesOf, flaw string, seed uint64) *world {
+func play(t *testing.T, run scenario, stores storesOf, flaw string, seed uint64) *world {
 	w := &world{
 		seed: seed, flaw: flaw, stores: stores, server: memory.NewStore(), rng: rand.New(rand.NewPCG(seed, 0)),
 		freed: make(map[string]bool), ended: make(map[string]bool), lastID: make(map[string]string),
 		holds: make(map[string][]*hold), tokens: make(map[string]lock.Token),
 	}
-	alone(t, seed, w.run)
+	alone(t, seed, func(t *testing.T) { run(w, t) })
 	return w
 }
 
-func TestSimulator(t *testing.T) { simulate(t, memoryStores, engineSeeds) }
+func TestSimulator(t *testing.T) { simulate(t, (*world).run, memoryStores, engineSeeds) }
 
-func TestLeaseSimulator(t *testing.T) { simulate(t, leaseStores, leaseSeeds) }
+func TestLeaseSimulator(t *testing.T) { simulate(t, (*world).run, leaseStores, leaseSeeds) }
 
-func simulate(t *testing.T, stores storesOf, n uint64) {
+func simulate(t *testing.T, run scenario, stores storesOf, n uint64) {
 	played := 0
 	for seed := range seeds(t, n) {
-		if w := play(t, stores, "", seed); w.broken != "" {
+		if w := play(t, run, stores, "", seed); w.broken != "" {
 			t.Fatalf("%s\n%s\nto play it again: INTERLOCK_SIM_SEED=%d go test -count=20 -run '^%s$' ./test/sim", w.broken, w.told, seed, t.Name())
 		}
 		played++
 	}
-	t.Logf("%d histories of a minute", played)
+	t.Logf("%d histories", played)
 }
 
 func TestSimulator_FindsPlantedFlaws(t *testing.T) {
-	findFlaws(t, memoryStores, engineSeeds, map[string]Rule{
+	findFlaws(t, (*world).run, memoryStores, engineSeeds, map[string]Rule{
 		"a late request brings a freed claim back": "after its release",
 		"renewal takes the lock anew":              "after its release",
 		"the store's clock is fast":                "hold",
@@ -96,7 +100,7 @@ func TestSimulator_FindsPlantedFlaws(t *testing.T) {
 }
 
 func TestLeaseSimulator_FindsPlantedFlaws(t *testing.T) {
-	findFlaws(t, leaseStores, leaseSeeds, map[string]Rule{
+	findFlaws(t, (*world).run, leaseStores, leaseSeeds, map[string]Rule{
 		"a write ignores the version":              "hold|token|is free, and|one slot|no longer held",
 		"a write is confirmed without the standby": "hold|token|one slot",
 		"a patch ignores its conditions":           "hold|token|is free, and|one slot|no longer held",
@@ -111,13 +115,13 @@ func TestLeaseSimulator_FindsPlantedFlaws(t *testing.T) {
 // findFlaws plants each flaw in the store. One of the first n seeds must then break a rule that
 // matches the flaw's pattern. Since a seed can take several courses, a flaw needs a rule that finds
 // it in a tenth of the histories or more.
-func findFlaws(t *testing.T, stores storesOf, n uint64, flaws map[string]Rule) {
+func findFlaws(t *testing.T, run scenario, stores storesOf, n uint64, flaws map[string]Rule) {
 	expect.Slow(t)
 	for flaw, pattern := range flaws {
 		t.Run(flaw, func(t *testing.T) {
 			want := regexp.MustCompile(string(pattern))
 			for seed := uint64(1); seed <= n; seed++ {
-				if w := play(t, stores, flaw, seed); want.MatchString(w.broken) {
+				if w := play(t, run, stores, flaw, seed); want.MatchString(w.broken) {
 					t.Logf("seed %d: %s", seed, w.broken)
 					return
 				}

@@ -1,0 +1,209 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/interlock-go/lock"
+)
+
+// The rules of leader.Spread, beside RuleToken, RuleTrue and RuleLeft.
+const (
+	ruleOneLeader   Rule = "two calls never work on one name"
+	ruleStopsFirst  Rule = "work has stopped before its name is released, and before Spread returns"
+	ruleLed         Rule = "every name that a live process lists has a leader"
+	ruleEven        Rule = "shares differ by at most one if the lists agree"
+	ruleFewestMoves Rule = "as few names move as possible"
+	ruleRest        Rule = "no term ends at rest, or because another has failed"
+	ruleRequests    Rule = "at rest, a process's requests depend only on its own names"
+)
+
+const (
+	evenWithin = 5 * time.Second
+	anyMoves   = math.MaxInt
+)
+
+// term is one call of the work.
+type term struct {
+	p     *process
+	name  string
+	token lock.Token
+	h     *lock.Handle
+	ctx   context.Context
+	fail  context.CancelFunc
+}
+
+// termLog checks the rules that hold under any fault.
+type termLog struct {
+	w *world
+
+	mu      sync.Mutex
+	running []*term
+	last    map[string]*term
+	moves   int // terms, but for those in which a process got a name back after a loss
+}
+
+func (l *termLog) begin(t *term) {
+	if t.p.dead.Load() {
+		return
+	}
+	l.w.history.note(t.name, "%s leads %s, token %d", t.p.name, t.name, t.token)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, o := range l.running {
+		excused := o.p.dead.Load() || o.p.g.mayOverlap && o.p != t.p && o.isLost()
+		if o.name == t.name && !excused {
+			l.w.broke(ruleOneLeader, t.name, "%s has %v, and %s has %v", t.p.name, t.h, o.p.name, o.h)
+		}
+	}
+	last := l.last[t.name]
+	if last != nil && t.token <= last.token {
+		l.w.broke(RuleToken, t.name, "%s has token %d of %s after %d", t.p.name, t.token, t.name, last.token)
+	}
+	if last == nil || last.p != t.p || !last.isLost() {
+		l.moves++
+	}
+	l.running, l.last[t.name] = append(l.running, t), t
+}
+
+func (t *term) isLost() bool { return errors.Is(t.h.Err(), lock.ErrLost) }
+
+func (l *termLog) end(t *term) {
+	l.w.history.note(t.name, "%s stops, with %v", t.p.name, t.h)
+	if errors.Is(t.h.Err(), lock.ErrReleased) {
+		l.w.broke(ruleStopsFirst, t.name, "%s has released %s", t.p.name, t.name)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.running = slices.DeleteFunc(l.running, func(o *term) bool { return o == t })
+}
+
+func (l *termLog) expectEnded(p *process) {
+	for _, t := range l.where(func(t *term) bool { return t.p == p }) {
+		l.w.broke(ruleStopsFirst, t.name, "Spread of %s has returned, and it works on %s", p.name, t.name)
+	}
+}
+
+func (l *termLog) where(matches func(*term) bool) []*term {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.running), func(t *term) bool { return !matches(t) })
+}
+
+// current returns the terms that were not asked to stop.
+func (l *termLog) current() []*term { return l.where(func(t *term) bool { return t.ctx.Err() == nil }) }
+
+func (l *termLog) share(p *process) int {
+	return len(l.where(func(t *term) bool { return t.p == p && t.ctx.Err() == nil }))
+}
+
+func (l *termLog) moved() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.moves
+}
+
+func (g *spreadGroup) listsAgree() bool {
+	return !slices.ContainsFunc(g.live, func(p *process) bool { return !slices.Equal(p.list, g.live[0].list) })
+}
+
+// tokenDelay is how much longer a search takes on a bucket, where each batch with a new name waits
+// for its first token.
+func (g *spreadGroup) tokenDelay() time.Duration {
+	const batches = 20
+	return batches * g.w.firstToken
+}
+
+// expectSettled waits for the given time, and then checks leaders and shares.
+func (g *spreadGroup) expectSettled(event string, within time.Duration) {
+	within += g.tokenDelay()
+	time.Sleep(within)
+	var shares []int
+	for _, p := range g.live {
+		shares = append(shares, g.terms.share(p))
+	}
+	state := fmt.Sprintf("%v after %s, the shares are %v", within, event, shares)
+	g.note("%s", state)
+	current := g.terms.current()
+	for _, p := range g.live {
+		for _, name := range p.list {
+			if !slices.ContainsFunc(current, func(t *term) bool { return t.name == name }) {
+				g.w.broke(ruleLed, name, "%s, without %s", state, name)
+			}
+		}
+	}
+	if g.listsAgree() && slices.Max(shares)-slices.Min(shares) > 1 {
+		g.w.broke(ruleEven, "", "%s", state)
+	}
+}
+
+// expectMoves is expectSettled with a limit on the moves since the count before, if the lists agree.
+func (g *spreadGroup) expectMoves(event string, within time.Duration, before, most int) {
+	g.expectSettled(event, within)
+	if moves := g.terms.moved() - before; moves > most && g.listsAgree() {
+		g.w.broke(ruleFewestMoves, "", "%s moved %d names, and %d would do", event, moves, most)
+	}
+}
+
+// expectRest at times waits until the search that follows a change is over, and counts requests.
+func (g *spreadGroup) expectRest() {
+	before := g.terms.current()
+	time.Sleep(g.upTo(5 * time.Second))
+	if g.r.IntN(3) == 0 {
+		time.Sleep(g.ttl/2 + evenWithin)
+		g.expectFewRequests()
+	}
+	g.expectUnchanged(before) // every name has a term, so none can begin unless one ends
+}
+
+func (g *spreadGroup) expectUnchanged(terms []*term) {
+	for _, t := range terms {
+		if t.ctx.Err() != nil {
+			g.w.broke(ruleRest, t.name, "%s has %v", t.p.name, t.h)
+		}
+	}
+}
+
+func (g *spreadGroup) expectFewRequests() {
+	const (
+		seconds    = 20
+		groupLocks = 3
+	)
+	for _, p := range g.live {
+		p.requests.Store(0)
+	}
+	time.Sleep(seconds * time.Second)
+	perSecond := 2 // a count, and at times the extra locks
+	if !g.listsAgree() {
+		perSecond += 9 // another count, and a slow search
+	}
+	renewals := 1 + int(seconds*time.Second/(g.ttl/6))
+	for _, p := range g.live {
+		most := seconds*perSecond + renewals*(g.terms.share(p)+groupLocks)
+		if n := int(p.requests.Load()); n > most {
+			g.w.broke(ruleRequests, "", "%s made %d in %d s, and %d would do", p.name, n, seconds, most)
+		}
+	}
+}
+
+func (g *spreadGroup) claimedNames() []string {
+	var names []string
+	for name := range g.claimed.Range {
+		names = append(names, name.(string))
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (g *spreadGroup) expectNothingLeft() {
+	for _, name := range g.claimedNames() {
+		if left, err := lock.Inspect(g.t.Context(), g.operator, name); err != nil || len(left) > 0 {
+			g.w.broke(RuleLeft, name, "the store has %+v: %v", left, err)
+		}
+	}
+}
