@@ -117,7 +117,13 @@ func (b *balancer) step(ctx context.Context) (time.Time, error) {
 	if err := b.updateExtra(ctx); err != nil {
 		return b.countDue, err
 	}
-	b.workers.stopAbove(b.share())
+	if b.isCountStale() { // the try hung through an outage, and may have taken a peer's lock
+		b.members.limitExtra(ctx, 0)
+		return b.countDue, nil
+	}
+	if !b.count.isRecovering() {
+		b.workers.stopAbove(b.share())
+	}
 	return b.take(ctx)
 }
 
@@ -135,6 +141,9 @@ func (b *balancer) recount(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if b.isCountStale() { // also if no request failed, or the last outage has just ended
+		b.count.interrupted, b.count.afterOutage = true, delay{}
+	}
 	before, interval := b.count, recountInterval
 	if b.count.observe(max(1, len(m.peers.holders)), time.Now()) {
 		interval = pollInterval
@@ -150,6 +159,11 @@ func (b *balancer) recount(ctx context.Context) error {
 		b.afterRollout.start(rolloutDelay)
 	}
 	return err
+}
+
+// isCountStale reports whether the last count is so old that the locks of live peers may have expired.
+func (b *balancer) isCountStale() bool {
+	return time.Since(b.count.seenAt) >= max(b.members.peers.handle.TTL()/2, 3*pollInterval)
 }
 
 // leaveOutHung takes the names whose work hangs out of this process's list, so that rule 2 gives

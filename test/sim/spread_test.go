@@ -30,6 +30,26 @@ func TestSpreadSimulator_FindsPlantedFlaws(t *testing.T) {
 	})
 }
 
+// The first process to come back has kept its locks, and none of its counts has failed.
+func TestSpread_OutageOnlyDelaysRequests_MovesNothing(t *testing.T) {
+	w := play(t, func(w *world, t *testing.T) {
+		g := newSpreadGroup(w, t)
+		defer g.stop()
+		g.ttl, g.mayOverlap, g.list = 10*time.Second, true, shards(0, 12)
+		for range 3 {
+			g.join()
+		}
+		g.expectSettled("the start", evenWithin)
+		g.partition(g.live[0], 6*time.Second)
+		g.partition(g.live[1], g.ttl)
+		g.partition(g.live[2], g.ttl)
+		g.expectMoves("the outage", 2*g.ttl, g.terms.moved(), 0)
+	}, leaseStores, "", 2)
+	if w.broken != "" {
+		t.Errorf("%s\n%s", w.broken, w.told)
+	}
+}
+
 const (
 	groupName    = "shards"
 	spreadRounds = 6
@@ -57,9 +77,7 @@ type spreadGroup struct {
 	claimed sync.Map // the names of all locks that were asked for
 }
 
-// runSpread plays rounds, each of which begins and ends at rest. A round is either one kind of
-// event, for which Spread promises a time or few moves, or a storm of faults that overlap.
-func runSpread(w *world, t *testing.T) {
+func newSpreadGroup(w *world, t *testing.T) *spreadGroup {
 	w.history.began, w.calm = time.Now(), true
 	r := rand.New(rand.NewPCG(w.seed, 3000))
 	g := &spreadGroup{
@@ -74,9 +92,16 @@ func runSpread(w *world, t *testing.T) {
 		g.list = shards(0, 100)
 	}
 	g.operator = g.open(g.store(0, new(partition)))
+	return g
+}
+
+// runSpread plays rounds, each of which begins and ends at rest. A round is either one kind of
+// event, for which Spread promises a time or few moves, or a storm of faults that overlap.
+func runSpread(w *world, t *testing.T) {
+	g := newSpreadGroup(w, t)
 	defer g.stop()
 	g.note("TTL %v, StopWithin %v, MayOverlap %v", g.ttl, g.stopWithin, g.mayOverlap)
-	for range 2 + r.IntN(3) {
+	for range 2 + g.r.IntN(3) {
 		time.Sleep(g.upTo(time.Second))
 		g.join()
 	}
@@ -85,8 +110,8 @@ func runSpread(w *world, t *testing.T) {
 		if g.expectRest(); w.isBroken() {
 			return
 		}
-		round := oneOf(r, g.joinRound, g.leaveRound, g.killRound, g.churnRound, g.outageRound, g.isolationRound, g.rolloutRound, g.failureRound)
-		oneOf(r, round, round, g.stormRound)()
+		round := oneOf(g.r, g.joinRound, g.leaveRound, g.killRound, g.churnRound, g.outageRound, g.isolationRound, g.rolloutRound, g.failureRound)
+		oneOf(g.r, round, round, g.stormRound)()
 	}
 	g.expectRest()
 }
