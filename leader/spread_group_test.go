@@ -83,6 +83,7 @@ func shards(n int) []string {
 }
 
 func newGroup(t *testing.T) *group {
+	t.Cleanup(func() { time.Sleep(time.Second) }) // for requests that are under way when Close gives up
 	g := &group{t: t, store: memory.NewStore(), leaders: map[string]*member{}, tokens: map[string]lock.Token{}}
 	g.work = func(ctx context.Context, _ *member, _ string) error {
 		<-ctx.Done()
