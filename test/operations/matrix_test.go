@@ -106,7 +106,7 @@ func weight(s catalog.Setup) int {
 	switch {
 	case named("mongodb-replica-set")(s):
 		return 10
-	case onPage("kubernetes", "s3", "mongodb")(s), named("mysql-table")(s):
+	case onPage("kubernetes", "s3", "mongodb")(s), named("mysql-table", "etcd-cluster", "zookeeper-cluster")(s):
 		return 4
 	case named("*-table*")(s):
 		return 2
