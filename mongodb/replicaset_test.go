@@ -97,7 +97,9 @@ func (s *site) ownClient(t *testing.T) {
 	expect.OK(t, client.Ping(expect.Context(t), nil))
 }
 
-// blockedDocument deletes one lock's document in a transaction that stays open.
+// blockedDocument deletes one lock's document in a transaction that stays open for two TTLs. Each
+// renewal that waits for it holds one of the server's few write tickets, so any one batch may time
+// out meanwhile. The other locks must outlast that.
 func (s *site) blockedDocument(t *testing.T) {
 	const ttl = 12 * time.Second
 	ctx := expect.Context(t)
@@ -118,6 +120,9 @@ func (s *site) blockedDocument(t *testing.T) {
 	expect.OK(t, err)
 
 	expect.Within(t, 2*ttl, "the blocked lock to be lost", func() bool { return held[0].Context().Err() != nil })
+	expect.OK(t, held[1].Extend(ctx, ttl))
+	time.Sleep(ttl)
+	expect.OK(t, session.AbortTransaction(ctx))
 	for i := 1; i < len(held); i++ {
 		wg.Go(func() { errs[i] = held[i].Extend(ctx, ttl) })
 	}
