@@ -48,8 +48,10 @@ func restartEach(c *Cell) {
 	}
 }
 
-// pauseEach expects three or more servers to stand in for each other.
-func pauseEach(c *Cell) {
+func pauseEach(c *Cell) { pauseEachThen(c, func() {}) }
+
+// pauseEachThen expects three or more servers to stand in for each other. It calls resumed after each.
+func pauseEachThen(c *Cell, resumed func()) {
 	for _, server := range c.Store.Servers {
 		c.Note("%s is paused", server.Addr())
 		c.Must(server.Pause())
@@ -61,6 +63,7 @@ func pauseEach(c *Cell) {
 		}
 		c.Must(server.Resume())
 		c.AwaitRenewals()
+		resumed()
 	}
 }
 

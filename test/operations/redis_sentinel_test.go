@@ -4,6 +4,7 @@ package operations
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ func init() {
 		Action{Operation: Restart, On: on, Takes: 80 * time.Second, Do: sentinelRestartEach},
 		Action{Operation: Switchover, On: on, Takes: 30 * time.Second, Do: sentinelSwitchOver},
 		Action{Operation: Failover, On: on, Takes: 40 * time.Second, Do: sentinelFailOver},
+		Action{Operation: SilentMember, On: on, Takes: 2 * time.Minute, Do: sentinelPauseEach},
 		Action{Operation: SilentMember, Variant: "host", On: on, Takes: 40 * time.Second, Do: sentinelPauseHost},
 		Action{Operation: NewMember, On: on, Takes: time.Minute, Do: sentinelReplaceMaster},
 	)
@@ -77,6 +79,25 @@ func sentinelRestartEach(c *Cell) {
 func sentinelFailOver(c *Cell) {
 	sentinelPromote(c)
 	redisAwaitInfo(c, redisAdmin(c).Masters[0], "role:slave")
+}
+
+// sentinelPauseEach lets a former master resynchronize before the next pause. Otherwise the
+// Sentinels may promote it with the data that it had when it was paused.
+func sentinelPauseEach(c *Cell) {
+	r := redisAdmin(c)
+	pauseEachThen(c, func() {
+		began := time.Now()
+		c.Await("every replica to be in sync", func() bool {
+			linked := 0
+			for _, server := range slices.Concat(r.Masters, r.Replicas) {
+				client := redisClient(c, server)
+				linked += strings.Count(client.Info(c.Context(), "replication").Val(), "master_link_status:up")
+				c.Must(client.Close())
+			}
+			return linked == len(r.Replicas)
+		})
+		c.Note("waited %.1fs for the replicas", time.Since(began).Seconds())
+	})
 }
 
 // sentinelPauseHost stops the master and a Sentinel, as when one host has both.
