@@ -68,17 +68,25 @@ func load(t *testing.T, dir, pattern string, tests bool, edits ...edit) ([]*pack
 	return loaded, errors.Join(errs...)
 }
 
-// importAll returns a Go file that imports each public package of v.
-func importAll(t *testing.T, v version) string {
-	lines := []string{"package main"}
+// publicPackages returns the import paths that v offers.
+func publicPackages(t *testing.T, v version) (paths []string) {
 	for _, lib := range libraries {
 		if dir := filepath.Join(v.dir, lib); exists(dir) {
 			for p := range strings.FieldsSeq(run(t, dir, "go", "list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")) {
 				if !strings.Contains(p, "/internal/") {
-					lines = append(lines, fmt.Sprintf("import _ %q", p))
+					paths = append(paths, p)
 				}
 			}
 		}
+	}
+	return paths
+}
+
+// importAll returns a Go file that imports each public package of v.
+func importAll(t *testing.T, v version) string {
+	lines := []string{"package main"}
+	for _, p := range publicPackages(t, v) {
+		lines = append(lines, fmt.Sprintf("import _ %q", p))
 	}
 	return strings.Join(lines, "\n") + "\nfunc main() {}\n"
 }

@@ -106,6 +106,29 @@ var uses = map[string]string{
 		acquire --for 1h a
 		run $TICKET -- $JOB
 		status $TICKET`,
+	"readers": `
+		run --shared --owner me a -- $JOB hold &
+		run --json -s a -- $JOB
+		run --json a -- $JOB
+		break --json --owner other a`,
+	"further-locks": `
+		run --json --once-per 1h --scheduled $PAST --lock b --lock c a -- $JOB
+		run --json --once-per 1h --scheduled $PAST --start-within 1m d -- $JOB`,
+	"move": `
+		run --once-per 1h --scheduled $PAST a -- $JOB
+		copy-records --json --url $URL --second-url $URL/1 --wait 1m a
+		run --json --second-url $URL/1 --once-per 1h --scheduled $PAST a -- $JOB
+		doctor --json --url $URL --second-url $URL/1 a
+		forget --json --second-url $URL/1 a
+		break --json --second-url $URL/1 --yes b
+		run --json --second-url $URL/1 b -- $JOB hold &
+		status --json --second-url $URL/1 b
+		list --json --second-url $URL/1
+		watch --json --second-url $URL/1 b`,
+	"tickets-in-move": `
+		LOCK_SECOND_URL=$URL/1 acquire --second-url= --for 1h a
+		LOCK_SECOND_URL=$URL/1 extend --second-url= --for 2h $TICKET
+		LOCK_SECOND_URL=$URL/1 release --second-url= $TICKET`,
 	"wrong-password": `
 		run --json --url redis://app:wrong@$ADDR a -- $JOB
 		status --json --url redis://app:wrong@$ADDR a`,

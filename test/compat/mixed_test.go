@@ -22,7 +22,7 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-// A row of the table is a store or a fence.
+// A row of the table is a store, a fence, or a feature with stored data of its own.
 type row struct {
 	name string
 	// start returns a new server. Each release gets its own.
@@ -63,6 +63,10 @@ var rows = []row{
 	{"redisfence-cluster", addrsOf("redis-cluster"), redisFence},
 	{"etcdfence", addrsOf("etcd"), fence("etcdfence")},
 	{"httpfence", sqliteFile, httpFence},
+	{"mongofence", urlOf("mongodb-replica-set", ""), fence("mongofence")},
+	{"etcd-marker", addrsOf("etcd"), etcdMarker},
+	{"redis-spread", urlOf("redis", ""), spread}, // it counts processes with a read lock
+	{"mysql-spread", urlOf("mysql", ""), spread}, // and this with a semaphore
 }
 
 // cellsAtOnce is how many cells run at a time. They mostly wait.
@@ -203,6 +207,8 @@ func plantedBreaks(t *testing.T, old, current build) {
 
 	caught(t, checkRecordIsRead(old.open(t, url), otherKeys), "reads the record")
 	caught(t, checkTicketIsResumed(old.open(t, url), otherKeys), "resume")
+
+	caught(t, checkSpread(old.open(t, url), otherKeys, 10*time.Second), "the shares [5 5]")
 
 	otherTokens := current.open(t, url+"&token_base=1000000000000000")
 	_, err := checkHandOff(otherTokens, old.open(t, url), true)

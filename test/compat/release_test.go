@@ -74,6 +74,11 @@ func releases(t *testing.T) []version {
 	return all
 }
 
+func lastRelease(t *testing.T) version {
+	all := releases(t)
+	return all[len(all)-1]
+}
+
 // newConsumer creates a module that uses v, with the dependency versions of
 // today's workspace: those are downloaded and compiled already.
 func newConsumer(t *testing.T, v version) string {

@@ -84,7 +84,7 @@ var plan = []stage{
 	}},
 	{"job-cases", gateOnly, []step{{in: "cmd/interlock", run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
 	{"last-release", gateOnly, []step{
-		{script: command("scripts/compat", "-run=^Test(API|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},
+		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},
 	}},
 
 	{"stores", fullTier(), []step{

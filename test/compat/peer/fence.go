@@ -25,8 +25,14 @@ import (
 
 type raiseFunc = httpfence.RaiserFunc
 
+// fences are those that not every release has.
+var fences = map[string]func(address string) (raiseFunc, error){}
+
 // openFence connects to a storage. Kind is a package under fence, or a driver of database/sql.
 func openFence(ctx context.Context, kind, address string) (raiseFunc, error) {
+	if open := fences[kind]; open != nil {
+		return open(address)
+	}
 	switch kind {
 	case "redisfence":
 		return bind(redisfence.Raise, redisClient(address)), nil
