@@ -1,0 +1,74 @@
+package pair
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/settings"
+)
+
+// URL is one of the two URLs of a move.
+type URL struct {
+	Text     string // it may have secrets
+	Parsed   *driver.URL
+	Settings settings.Locker // what its parameters set
+}
+
+// URLNames are the names of a move's URLs in errors.
+var URLNames = [2]string{"first URL", "second URL"}
+
+// ErrSameStore is for a move whose two URLs lead to one store.
+var ErrSameStore = fmt.Errorf("%w: both URLs name the same store: a move needs another server, database, table or prefix", driver.ErrInvalid)
+
+// lockParams has the parameters of a URL that apply to the pair of stores, and their settings.
+var lockParams = map[string]func(*settings.Lock) any{
+	"ttl":      func(side *settings.Lock) any { return side.TTL },
+	"grace":    func(side *settings.Lock) any { return side.Grace },
+	"min_hold": func(side *settings.Lock) any { return side.MinHold },
+	"max_hold": func(side *settings.Lock) any { return side.MaxHold },
+	"owner":    func(side *settings.Lock) any { return side.Owner },
+	"renew":    func(side *settings.Lock) any { return side.NoRenew },
+}
+
+// CheckURLs refuses URLs and options that contradict each other. It returns the TTL that they
+// set, or 0.
+func CheckURLs[O settings.SetupOption](first, second *URL, opts []O) (ttl time.Duration, err error) {
+	if storePart(first.Text) == storePart(second.Text) {
+		return 0, ErrSameStore
+	}
+	var unequal []string
+	for name, value := range lockParams {
+		if first.Parsed.Has(name) && second.Parsed.Has(name) && value(&first.Settings.Lock) != value(&second.Settings.Lock) {
+			unequal = append(unequal, name)
+		}
+	}
+	if len(unequal) > 0 {
+		slices.Sort(unequal)
+		return 0, fmt.Errorf("%w: the two URLs have different values for %s: a lock setting applies to both stores, so give them the same value", driver.ErrInvalid, strings.Join(unequal, ", "))
+	}
+	given := settings.Locker{TokenBase: -1}
+	if err := settings.Setup(&given, opts...); err != nil {
+		return 0, err
+	}
+	for i, u := range [...]*URL{first, second} {
+		if given.TokenBase >= 0 && u.Parsed.Has("token_base") && u.Settings.TokenBase != given.TokenBase {
+			return 0, fmt.Errorf("%s: %w: the option TokenBase would override its token_base: remove the option, and put each store's base in its URL", URLNames[i], driver.ErrInvalid)
+		}
+	}
+	return cmp.Or(given.TTL, first.Settings.TTL, second.Settings.TTL), nil
+}
+
+// storePart returns a URL without the Locker's parameters, and with the others in order.
+func storePart(url string) string {
+	address, query, _ := strings.Cut(driver.TrimURL(url), "?")
+	params := slices.DeleteFunc(strings.Split(query, "&"), func(param string) bool {
+		name, _, _ := strings.Cut(param, "=")
+		return name == "" || name == "token_base" || lockParams[name] != nil
+	})
+	slices.Sort(params)
+	return address + "?" + strings.Join(params, "&")
+}
