@@ -6,6 +6,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/outlive"
 )
 
 const (
@@ -22,12 +23,10 @@ func withGrace[T any](ctx context.Context, c *collection, command func(context.C
 		return command(ctx)
 	}
 	return await.Call(ctx, func() (T, error) {
-		longer, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(commandGrace))
+		longer, finish := outlive.During(ctx, c.waitWhileSilent)
+		defer finish()
+		longer, cancel := context.WithDeadline(longer, deadline.Add(commandGrace))
 		defer cancel()
-		defer context.AfterFunc(ctx, func() {
-			c.waitWhileSilent(longer)
-			cancel()
-		})()
 		result, err := command(longer)
 		if err == nil {
 			c.answers.Add(1)

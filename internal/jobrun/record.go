@@ -9,6 +9,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/outlive"
 	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
@@ -58,12 +59,8 @@ func read(ctx context.Context, l lock.Locker, name string) (record, error) {
 // Record records the period's success. It tries for retryTimeout, and then for as long as the
 // job's own lock keeps other hosts from repeating the work. It outlasts ctx by shutdownTimeout.
 func (a *Attempt) Record(ctx context.Context) error {
-	writing, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	writing, cancel := outlive.By(ctx, shutdownTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		backoff.Sleep(writing, shutdownTimeout)
-		cancel()
-	})()
 	write := func(ctx context.Context, cancel context.CancelFunc) error {
 		defer cancel()
 		return retry(ctx, func() error { return a.write(ctx, a.Period) })

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/interlock-go/lock/internal/base/outlive"
 )
 
 // ErrUnconfirmed is fence.ErrUnconfirmed.
@@ -14,9 +16,7 @@ var ErrUnconfirmed = errors.New("write unconfirmed, outcome unknown")
 // Outlast returns a Context that ends 5 s after ctx. Send a write with it. If a write ended
 // with the lock, its holder would not learn whether it was carried out.
 func Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
-	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(5*time.Second, cancel) })
-	return own, func() { stop(); cancel() }
+	return outlive.By(ctx, 5*time.Second)
 }
 
 // Unconfirmed wraps the error of a write to which no answer came.

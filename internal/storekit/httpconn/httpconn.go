@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/interlock-go/lock/internal/base/outlive"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
@@ -70,12 +71,8 @@ func (m *Monitor) Doubt(err error) error { return errclass.Doubt(m.dialer, err) 
 // reply. Do may return long after ctx has ended, so call it on a goroutine of its own.
 func Do[T any](ctx context.Context, m *Monitor, request func(context.Context) (T, error)) (T, error) {
 	c := &call{monitor: m, caller: ctx, servedBefore: m.served.Load(), sent: time.Now()}
-	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	detached, cancel := outlive.During(ctx, c.awaitLateReply)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		c.awaitLateReply(detached)
-		cancel()
-	})()
 	result, err := request(httptrace.WithClientTrace(detached, &httptrace.ClientTrace{
 		GetConn: func(string) {
 			c.conn.Store(nil)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/outlive"
 )
 
 // Inspect, List, Revoke, tickets and the records of jobs get a user's ctx. Clients close a
@@ -84,7 +84,7 @@ func (s *Store) outlive(ctx context.Context, f func(longer context.Context, free
 	if ctx.Err() != nil {
 		return
 	}
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	longer, cancel := outlive.By(ctx, callerGrace)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
 	if deadline, ok := ctx.Deadline(); ok {
@@ -92,9 +92,5 @@ func (s *Store) outlive(ctx context.Context, f func(longer context.Context, free
 		longer, stop = context.WithTimeout(longer, max(time.Until(deadline), callerGrace))
 		defer stop()
 	}
-	defer context.AfterFunc(ctx, func() {
-		backoff.Sleep(longer, callerGrace)
-		cancel()
-	})()
 	f(longer, free)
 }

@@ -1,6 +1,10 @@
 package leasetable
 
-import "context"
+import (
+	"context"
+
+	"github.com/interlock-go/lock/internal/base/outlive"
+)
 
 // graceConn is a connection of the store's own, whose statements outlive their ctx. Drivers close a
 // connection whose statement times out. While the server accepts no new ones, one late answer would
@@ -13,10 +17,8 @@ type graceConn struct {
 
 // run calls statement with a context that only the pool ends, and only after ctx has ended.
 func (c graceConn) run(ctx context.Context, statement func(context.Context) error) error {
-	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
 	abandoned := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
+	detached, finish := outlive.Context(ctx, func(_ context.Context, cancel context.CancelFunc) {
 		defer close(abandoned)
 		c.pool.distrust(c.member)
 		c.pool.own.Abandon(c.member, func() {
@@ -26,7 +28,8 @@ func (c graceConn) run(ctx context.Context, statement func(context.Context) erro
 		c.pool.own.Replace() // now, since a statement that is blocked may hold row locks
 	})
 	err := statement(detached)
-	if !stop() {
+	outlived := finish()
+	if outlived {
 		<-abandoned // before the connection goes back
 	}
 	return err
