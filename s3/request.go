@@ -9,6 +9,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
@@ -82,7 +83,7 @@ func sendAtOpen[T any](ctx context.Context, b *bucket, action string, request fu
 		result, err := send(limited, b, request)
 		cancel()
 		err = b.classifyOpenError(err, action)
-		isDown := isDialError(err) && !b.reached.Load() // a wrong address fails at once
+		isDown := dialer.IsDialError(err) && !b.reached.Load() // a wrong address fails at once
 		again := errors.Is(err, lock.ErrUnavailable) && !isDown || attempt == 0 && statusOf(err) != 0
 		if !again || attempt == maxAttempts-1 || !backoff.Sleep(ctx, openPause<<attempt) {
 			return result, err

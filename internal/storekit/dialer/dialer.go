@@ -218,3 +218,9 @@ func (d *Dialer) hostOf(ip, ipPort string) (found *host, spelling string) {
 	}
 	return found, spelling
 }
+
+// IsDialError reports whether err says that no connection came about, so that nothing was sent.
+func IsDialError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}

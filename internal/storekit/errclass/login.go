@@ -1,11 +1,11 @@
 package errclass
 
 import (
-	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 // Attempt is a failed attempt to log in. Only Err is required.
@@ -24,7 +24,7 @@ func Login(attempts ...Attempt) error {
 	var refused, temporary []Attempt
 	reached := make(map[string][]string) // addresses by host
 	for _, a := range attempts {
-		if op, ok := errors.AsType[*net.OpError](a.Err); a.Host != "" && (!ok || op.Op != "dial") {
+		if a.Host != "" && !dialer.IsDialError(a.Err) {
 			reached[a.Host] = append(reached[a.Host], a.Addr)
 		}
 		if isRefusal(a.Err) && !a.Standby {

@@ -41,7 +41,7 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 			}
 		}
 	}
-	if err != nil && !neverReached(err) && !speaksTLS(err) {
+	if err != nil && !dialer.IsDialError(err) && !speaksTLS(err) {
 		err = fmt.Errorf("TLS handshake: %w (if the server does not use TLS, use %s://)", err, a.Plain)
 	}
 	return conn, err
