@@ -28,7 +28,7 @@ func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 	if mode == "" && !isCluster {
 		var role string
 		if mode, role = redisconn.Hello(ctx, s.client); role == "replica" && mode != "cluster" {
-			return fmt.Errorf("%w: server is a replica: connect to its master, or through Sentinels", driver.ErrUnavailable)
+			return fmt.Errorf("%w: %w: connect to its master, or through Sentinels", driver.ErrUnavailable, checkup.ErrReplica)
 		}
 	}
 	switch {
@@ -60,7 +60,7 @@ func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 		}
 	}
 	if redisconn.InfoField(info, "role") == "slave" && !s.cluster { // every Take would wait for ever
-		return fmt.Errorf("%w: server is a replica: connect to its master %s:%s, or through Sentinels", driver.ErrUnavailable,
+		return fmt.Errorf("%w: %w: connect to its master %s:%s, or through Sentinels", driver.ErrUnavailable, checkup.ErrReplica,
 			redisconn.InfoField(info, "master_host"), redisconn.InfoField(info, "master_port"))
 	}
 	if checkup.IsReadOnly(ctx) {

@@ -51,6 +51,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -94,9 +95,9 @@ func (o *Options) check() error {
 	}
 	switch {
 	case o.Replicas < 0:
-		return fmt.Errorf("%w: Replicas %d is negative", lock.ErrInvalid, o.Replicas)
+		return detail.Errorf(lock.ErrInvalid, "Replicas %d is negative", o.Replicas)
 	case o.ReplicaTimeout < time.Millisecond || o.ReplicaTimeout%time.Millisecond != 0:
-		return fmt.Errorf("%w: ReplicaTimeout %v must be a positive multiple of 1ms", lock.ErrInvalid, o.ReplicaTimeout)
+		return detail.Errorf(lock.ErrInvalid, "ReplicaTimeout %v must be a positive multiple of 1ms", o.ReplicaTimeout)
 	}
 	return redisconn.CheckPrefix(o.Prefix)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 )
@@ -70,7 +71,7 @@ func parse(u *driver.URL) (address, Options) {
 	if o.ReplicaTimeout == 0 || o.ReplicaTimeout >= limit {
 		u.Mistake("replica_timeout %v must be positive, below %v and below read_timeout", o.ReplicaTimeout, ioTimeout)
 	} else if err := o.check(); err != nil {
-		u.Mistake("%s", strings.TrimPrefix(err.Error(), driver.ErrInvalid.Error()+": "))
+		u.Mistake("%s", detail.Of(err))
 	}
 	return a, o
 }

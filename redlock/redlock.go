@@ -44,6 +44,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
@@ -117,11 +118,11 @@ func (o *Options) check() error {
 	}
 	switch {
 	case o.NodeTimeout < time.Millisecond || o.NodeTimeout > 10*time.Second:
-		return fmt.Errorf("%w: NodeTimeout (node_timeout) %v must be between 1ms and 10s", driver.ErrInvalid, o.NodeTimeout)
+		return detail.Errorf(driver.ErrInvalid, "NodeTimeout (node_timeout) %v must be between 1ms and 10s", o.NodeTimeout)
 	case o.MaxTTL < minTTL || o.MaxTTL > 24*time.Hour || o.MaxTTL%time.Millisecond != 0:
-		return fmt.Errorf("%w: MaxTTL (max_ttl) %v must be whole milliseconds between 100ms and 24h", driver.ErrInvalid, o.MaxTTL)
+		return detail.Errorf(driver.ErrInvalid, "MaxTTL (max_ttl) %v must be whole milliseconds between 100ms and 24h", o.MaxTTL)
 	case o.Quarantine > Off:
-		return fmt.Errorf("%w: Quarantine %d must be On or Off", driver.ErrInvalid, o.Quarantine)
+		return detail.Errorf(driver.ErrInvalid, "Quarantine %d must be On or Off", o.Quarantine)
 	}
 	return nil
 }

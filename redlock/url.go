@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -40,7 +40,7 @@ func parseOptions(u *driver.URL) (Options, redisconn.Access, error) {
 	}
 	checked := o // newStore needs to see what was not set
 	if err := checked.check(); err != nil {
-		u.Mistake("%s", strings.TrimPrefix(err.Error(), driver.ErrInvalid.Error()+": "))
+		u.Mistake("%s", detail.Of(err))
 	}
 	return o, access, u.Check()
 }

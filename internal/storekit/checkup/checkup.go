@@ -4,6 +4,7 @@ package checkup
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -23,6 +24,10 @@ type Finding struct {
 func Unchecked(what, why, mend string) Finding {
 	return Finding{What: what, Why: why, Mend: mend, Unchecked: true}
 }
+
+// ErrReplica is in the error of an Open that has reached a replica. An open store treats that as an
+// outage, but doctor reports it as a finding.
+var ErrReplica = errors.New("server is a replica")
 
 type readOnlyKey struct{}
 

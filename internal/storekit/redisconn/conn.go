@@ -3,13 +3,15 @@ package redisconn
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
 // conn is one connection of a Pool, with a go-redis client that speaks the protocol on it and
@@ -25,7 +27,7 @@ type conn struct {
 }
 
 // ErrReplica says that a new connection has reached a replica.
-var ErrReplica = errors.New("the server is a replica")
+var ErrReplica = fmt.Errorf("the %w", checkup.ErrReplica)
 
 // loginChecks says what a new connection must prove. All checks share one round trip.
 type loginChecks struct {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
 
@@ -55,10 +56,10 @@ func KeysOf(prefix, name string) Keys {
 // after an empty pair of braces, Redis hashes the whole key.
 func CheckPrefix(prefix string) error {
 	if len(prefix) > maxPrefixLen {
-		return fmt.Errorf("%w: prefix of %d bytes exceeds the maximum of %d", driver.ErrInvalid, len(prefix), maxPrefixLen)
+		return detail.Errorf(driver.ErrInvalid, "prefix of %d bytes exceeds the maximum of %d", len(prefix), maxPrefixLen)
 	}
 	if _, after, found := strings.Cut(prefix, "{"); found && strings.HasPrefix(after, "}") {
-		return fmt.Errorf("%w: prefix %q has empty braces, which would put a lock's keys into different hash slots", driver.ErrInvalid, prefix)
+		return detail.Errorf(driver.ErrInvalid, "prefix %q has empty braces, which would put a lock's keys into different hash slots", prefix)
 	}
 	return nil
 }
@@ -86,7 +87,7 @@ func NewKeyspace(prefix string, raw bool) (Keyspace, error) {
 // CheckName rejects a name whose raw key could be an auxiliary key.
 func (ks Keyspace) CheckName(name string) error {
 	if ks.Raw && strings.Contains(ks.Prefix+name, rawMarker) {
-		return fmt.Errorf("%w: with raw keys, prefix and name must not contain %q", driver.ErrInvalid, rawMarker)
+		return detail.Errorf(driver.ErrInvalid, "with raw keys, prefix and name must not contain %q", rawMarker)
 	}
 	return nil
 }
