@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -35,21 +36,21 @@ type claimState struct {
 	wait       *lease // for the waiting key; nil if it never waited
 	left       sync.Once
 
-	rev   int64  // the key's create revision, which is the token; 0 if no key is known
-	got   int64  // the revision at which it got the lock; 0 if it has not
-	slot  int    // its slot number, if the lock has slots
-	waits bool   // whether both leases are kept alive for it
-	first bool   // every claim before it, now and later, may have the lock beside it
-	ahead string // the key just before it; for shared locks and slots see fits
-	seen  int64  // the revision at which ahead was read
-	watch *watch // on ahead
+	rev   int64            // the key's create revision, which is the token; 0 if no key is known
+	got   int64            // the revision at which it got the lock; 0 if it has not
+	slot  int              // its slot number, if the lock has slots
+	waits bool             // whether both leases are kept alive for it
+	first bool             // every claim before it, now and later, may have the lock beside it
+	ahead string           // the key just before it; for shared locks and slots see fits
+	seen  int64            // the revision at which ahead was read
+	watch *transport.Watch // on ahead
 
 	queues bool // it must get a place in the queue
 	many   bool // the whole queue must be read: for a shared lock or slot, or if other programs have many keys there
 
-	late      []*hedgeState // requests that may still be carried out and create the key
-	unread    bool          // such a request may have been carried out, and nobody read its answer
-	keepAlive *keepAlive    // the last keep-alive of the lock's lease before the last request was sent
+	late      []*transport.Request // requests that may still be carried out and create the key
+	unread    bool                 // such a request may have been carried out, and nobody read its answer
+	keepAlive *transport.KeepAlive // the last keep-alive of the lock's lease before the last request was sent
 
 	lateAtGrant bool         // late was not empty when it got the lock
 	detached    atomic.Bool  // Detach has begun, or it was resumed: see detach.go
@@ -68,9 +69,9 @@ func (st *store) newClaimState(c *driver.Claim, l *lease) *claimState {
 
 // hasInFlight reports whether a request that creates the key may still be carried out.
 func (p *claimState) hasInFlight() bool {
-	p.late = slices.DeleteFunc(p.late, func(c *hedgeState) bool {
-		done := c.open.Load() == 0
-		p.unread = p.unread || done && c.unread.Load() > 0
+	p.late = slices.DeleteFunc(p.late, func(c *transport.Request) bool {
+		done := !c.InFlight()
+		p.unread = p.unread || done && c.Unread()
 		return done
 	})
 	return len(p.late) > 0
@@ -87,7 +88,7 @@ func (p *claimState) isExpired() bool {
 // leave removes the claim from its leases, once nothing of it is at the servers.
 func (p *claimState) leave() {
 	p.left.Do(func() {
-		p.endWait(false)
+		p.endWait()
 		p.leaveLeases()
 	})
 }

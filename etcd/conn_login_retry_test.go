@@ -16,27 +16,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
-
-// A login at a frozen member must not delay all streams until it is given up: a lock
-// could be lost by then.
-func TestLoginAtAFrozenMember(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var asked atomic.Int32
-		began := time.Now()
-		token, err := loginWithRetry(t.Context(), func() (string, error) {
-			if asked.Add(1) == 1 {
-				<-t.Context().Done()
-				return "", t.Context().Err()
-			}
-			return "token", nil
-		})
-		if took := time.Since(began); err != nil || token != "token" || took > loginTime {
-			t.Errorf("after %v: %q, %v", took, token, err)
-		}
-	})
-}
 
 // changedPassword accepts one login and one read. It then needs 4 s to refuse each login.
 type changedPassword struct {

@@ -11,9 +11,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/child"
 )
@@ -66,24 +63,4 @@ func TestGateway(t *testing.T) {
 	must(t, h.Confirm(t.Context()))
 	must(t, h.Release(t.Context()))
 	must(t, next(t, "the waiter", waiter).Release(t.Context()))
-}
-
-// emulatedKV answers reads with a revision alone.
-type emulatedKV struct{ pb.UnimplementedKVServer }
-
-func (*emulatedKV) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 1}}, nil
-}
-
-func TestServerWithoutRaftIsRefused(t *testing.T) {
-	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	server := grpc.NewServer()
-	pb.RegisterKVServer(server, new(emulatedKV))
-	go server.Serve(listener)
-	defer server.Stop()
-	if _, err := lock.Open(t.Context(), "etcd://"+listener.Addr().String()); !errors.Is(err, errNoRaftTerm) {
-		t.Errorf("got %v, want %v", err, errNoRaftTerm)
-	}
 }

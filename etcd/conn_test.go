@@ -186,26 +186,6 @@ func TestStreamsNeedNoLogin(t *testing.T) {
 	}
 }
 
-// A request that fails on a connection that has been replaced is sent again.
-func TestRequestSurvivesReconnect(t *testing.T) {
-	t.Parallel()
-	opened, err := expect.Open(t.Context(), own(t).URL())
-	must(t, err)
-	st := opened.(*store)
-	defer st.Close()
-	var sent atomic.Int32
-	_, err = hedge(t.Context(), st, &hedgeState{minDelay: time.Hour}, func(context.Context) (bool, error) {
-		if sent.Add(1) > 2 {
-			return true, nil
-		}
-		if err := st.own.connect(t.Context(), st.own.routes[0]); err != nil {
-			return false, err
-		}
-		return false, status.Error(codes.Unavailable, "connection reset by peer")
-	})
-	must(t, err)
-}
-
 // The member is frozen for longer than a silent connection is kept, and accepts no new ones.
 func TestConfirm_StallWithoutNewConnections(t *testing.T) {
 	t.Parallel()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
 )
@@ -110,14 +111,14 @@ func TestDetach_OneServer(t *testing.T) {
 		must(t, c.Take(ctx))
 		detach(t, st, c, time.Hour)
 		kv := firstKey(t, admin, "sku:42")
-		want := strings.NewReplacer("<term>", fmt.Sprint(st.term.Load()), "<lease>", hex(clientv3.LeaseID(kv.Lease))).Replace(row[1])
+		want := strings.NewReplacer("<term>", fmt.Sprint(st.client.Term()), "<lease>", hex(clientv3.LeaseID(kv.Lease))).Replace(row[1])
 		if string(kv.Key) != row[0] || string(kv.Value) != want || kv.CreateRevision != c.Token {
 			t.Errorf("etcd has %v, docs/internals/format.md says %q, the token is %d", kv, row, c.Token)
 		}
 	})
 
 	t.Run("MoreThanFourTTLsThenClose", func(t *testing.T) {
-		st, err := newStore(ctx, admin, Options{}, nil)
+		st, err := storeOnClient(ctx, admin, Options{})
 		must(t, err)
 		for i := range maxTTLs + 1 {
 			c := expect.NewClaim(st, fmt.Sprint("many", i))
@@ -199,13 +200,12 @@ func TestDetach_OneServer(t *testing.T) {
 	t.Run("LateTakeAfterTheRelease", func(t *testing.T) {
 		take(t, st, "keeps the lease alive")
 		c := take(t, st, "late")
-		p, unanswered := c.Data.(*claimState), new(hedgeState)
-		unanswered.open.Add(1)
+		p, unanswered := c.Data.(*claimState), unansweredRequest(t, e.Addrs())
 		late := (&claimState{queue: p.queue, key: p.key, lock: p.lock}).acquireTxn(st, unanswered, false)
 		p.late = append(p.late, unanswered)
 		must(t, c.Take(ctx))
 		must(t, resume(t, other, detach(t, st, c, time.Hour), longTTL).Free(ctx))
-		_, err := st.txn(ctx, new(hedgeState), late)
+		_, err := st.txn(ctx, new(transport.Request), late)
 		must(t, err)
 		if left := keysUnder(t, admin, p.queue); len(left) > 0 {
 			t.Errorf("the late request left %q", left)

@@ -104,7 +104,7 @@ func New(ctx context.Context, client *clientv3.Client, o Options, opts ...lock.S
 
 // NewBackend returns the store that [New] uses, to be wrapped or passed to [lock.New].
 func NewBackend(ctx context.Context, client *clientv3.Client, o Options) (driver.Store, error) {
-	st, err := newStore(ctx, client, o, nil)
+	st, err := storeOnClient(ctx, client, o)
 	if err != nil {
 		return nil, fmt.Errorf("etcd: %w", err)
 	}

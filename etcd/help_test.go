@@ -24,6 +24,9 @@ import (
 
 var must, within, acquireInBackground, next = expect.OK, expect.Within, expect.InBackground, expect.Next
 
+// refusalPause is how long package transport leaves a server alone that has refused it.
+const refusalPause = 5 * time.Second
+
 // TestMain runs more tests in parallel than there are processors: they spend most of their
 // time waiting.
 func TestMain(m *testing.M) {
@@ -45,7 +48,7 @@ func clientOf(t testing.TB, addrs []string, hooks ...grpc.DialOption) *clientv3.
 
 func storeOn(t testing.TB, c *clientv3.Client) *store {
 	t.Helper()
-	st, err := newStore(t.Context(), c, Options{}, nil)
+	st, err := storeOnClient(t.Context(), c, Options{})
 	must(t, err)
 	t.Cleanup(func() { must(t, st.Close()) })
 	return st

@@ -17,7 +17,7 @@ import (
 //	prefix/name~id          a claim in the name's queue; the first one has the lock
 //	prefix/~lease           the lease's epoch key: once it has changed, older requests must create nothing
 //	prefix/~success/name    the record of a job's last success
-//	prefix/~cluster         the cluster's marker: see identity.go
+//	prefix/~cluster         the cluster's marker: see package transport
 //
 // Names are percent-encoded. Neither they nor prefixes contain a tilde, so two names, or
 // two prefixes, never share a key.
@@ -34,8 +34,6 @@ func (st *store) epochKey(l clientv3.LeaseID) string { return st.prefix + "~" + 
 func (st *store) successKey(name string) string {
 	return st.prefix + "~success/" + keyescape.Encode(name, keyescape.Marks)
 }
-
-func markerKey(prefix string) string { return prefix + "~cluster" }
 
 func hex(l clientv3.LeaseID) string { return strconv.FormatInt(int64(l), 16) }
 

@@ -16,16 +16,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
-
-func TestAdviceIsGivenOnce(t *testing.T) {
-	err := classifyError(rpctypes.ErrPermissionDenied)
-	if again := classifyError(err); again.Error() != err.Error() || strings.Count(again.Error(), "rights") != 1 {
-		t.Errorf("%v, then %v", err, again)
-	}
-}
 
 // A member freezes with requests for a lease and for a lock under it, and wakes when both
 // have ended. It grants the lease again, but must not grant the lock.
@@ -174,9 +168,8 @@ func TestReleaseWithoutSpaceBeforeALateCopy(t *testing.T) {
 	st := storeOn(t, c)
 	one, other := expect.Take(t, st, "one"), expect.Take(t, st, "other")
 	within(t, 30*time.Second, "the answers to all hedged copies", func() bool { return !other.Data.(*claimState).hasInFlight() })
-	late := new(hedgeState)
-	late.open.Add(1)
-	one.Data.(*claimState).late = []*hedgeState{late}
+	late := unansweredRequest(t, c.Endpoints())
+	one.Data.(*claimState).late = []*transport.Request{late}
 	one.Op, other.Op = driver.Free, driver.Free
 	alarm(pb.AlarmRequest_ACTIVATE)
 	st.Do(t.Context(), []*driver.Claim{&one.Claim, &other.Claim})

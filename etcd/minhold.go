@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 )
 
 // A lock that is released before the end of its MinHold moves to a lease that nobody renews.
@@ -64,8 +65,8 @@ func (st *store) moveToOwnLease(ctx context.Context, kv *mvccpb.KeyValue, r reco
 		return false, err
 	}
 	l.end() // nobody renews it
-	res, err := st.txn(ctx, new(hedgeState), ifUnchanged(kv, clientv3.OpPut(string(kv.Key), r.String(), clientv3.WithLease(l.id))))
-	return err == nil && res.parts[0].Succeeded, classifyError(err)
+	res, err := st.txn(ctx, new(transport.Request), ifUnchanged(kv, clientv3.OpPut(string(kv.Key), r.String(), clientv3.WithLease(l.id))))
+	return err == nil && res.parts[0].Succeeded, transport.ClassifyError(err)
 }
 
 // restarted reports whether the lease of a MinHold has started again before the given term.
@@ -92,6 +93,6 @@ func (st *store) checkMinHold(ctx context.Context, c *driver.Claim, before []*mv
 	if len(overdue) == 0 {
 		return false
 	}
-	_, err := st.txn(ctx, new(hedgeState), overdue[:min(len(overdue), maxBatch)]...)
+	_, err := st.txn(ctx, new(transport.Request), overdue[:min(len(overdue), maxBatch)]...)
 	return err == nil // otherwise the lock is still held, as the answer says
 }

@@ -209,12 +209,12 @@ func TestCheckupWithMinimalRights(t *testing.T) {
 	wantFinding(t, doctor(t, url+"/other"), "no rights")
 
 	// A server may reserve the alarms for root.
-	st, err := newStore(t.Context(), asApp(t, e, grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	st, err := storeOnClient(t.Context(), asApp(t, e, grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if path.Base(method) == "Alarm" {
 			return rpctypes.ErrGRPCPermissionDenied
 		}
 		return next(ctx, method, req, reply, cc, opts...)
-	})), Options{Prefix: "app"}, nil)
+	})), Options{Prefix: "app"})
 	must(t, err)
 	defer st.Close()
 	found, err := st.Checkup(t.Context())

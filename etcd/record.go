@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/storekit"
 )
 
@@ -32,9 +33,9 @@ func (st *store) RaiseRecord(ctx context.Context, name string, millis int64) err
 		if last, err := parseSuccess(kv); err != nil || last >= millis {
 			return err
 		}
-		res, err := st.txn(ctx, new(hedgeState), ifUnchanged(kv, clientv3.OpPut(string(kv.Key), strconv.FormatInt(millis, 10))))
+		res, err := st.txn(ctx, new(transport.Request), ifUnchanged(kv, clientv3.OpPut(string(kv.Key), strconv.FormatInt(millis, 10))))
 		if err != nil || res.parts[0].Succeeded {
-			return classifyError(err)
+			return transport.ClassifyError(err)
 		}
 	}
 }
@@ -47,9 +48,9 @@ func (st *store) RemoveRecord(ctx context.Context, name string) error {
 		if err != nil || kv.ModRevision == 0 {
 			return err
 		}
-		res, err := st.txn(ctx, new(hedgeState), ifUnchanged(kv, clientv3.OpDelete(string(kv.Key))))
+		res, err := st.txn(ctx, new(transport.Request), ifUnchanged(kv, clientv3.OpDelete(string(kv.Key))))
 		if err != nil || res.parts[0].Succeeded {
-			return classifyError(err)
+			return transport.ClassifyError(err)
 		}
 	}
 }
@@ -57,9 +58,9 @@ func (st *store) RemoveRecord(ctx context.Context, name string) error {
 // readSuccess reads the key of a job's record linearizably. A missing key has the revision 0.
 func (st *store) readSuccess(ctx context.Context, name string) (*mvccpb.KeyValue, error) {
 	key := st.successKey(name)
-	res, err := st.get(clientv3.WithRequireLeader(ctx), key)
+	res, err := st.client.Get(clientv3.WithRequireLeader(ctx), key)
 	if err != nil {
-		return nil, classifyError(err)
+		return nil, transport.ClassifyError(err)
 	}
 	if len(res.Kvs) == 0 {
 		return &mvccpb.KeyValue{Key: []byte(key)}, nil

@@ -18,6 +18,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -207,14 +208,13 @@ func TestLateTakeAfterFree(t *testing.T) {
 			must(t, err)
 			p.beginWait(l)
 		}
-		unanswered := new(hedgeState)
-		unanswered.open.Add(1)
+		unanswered := unansweredRequest(t, e.Addrs())
 		late := p.acquireTxn(st, unanswered, false)
 		p.rev = 1 // a copy of the request got the lock, and somebody deleted the key
 		if err := claim.Free(t.Context()); !errors.Is(err, driver.ErrTaken) {
 			t.Fatalf("a claim that has nothing any more: %v", err)
 		}
-		res, err := st.txn(t.Context(), new(hedgeState), late)
+		res, err := st.txn(t.Context(), new(transport.Request), late)
 		must(t, err)
 		if left := keysUnder(t, c, "interlock/n~"); len(left) > 0 || res.parts[0].Succeeded {
 			t.Errorf("the late request for %s left %q", what, left)
@@ -238,6 +238,20 @@ func unanswered(lose func(*pb.TxnRequest) bool, before bool) grpc.DialOption {
 		}
 		return status.Error(codes.DeadlineExceeded, "the answer is lost")
 	})
+}
+
+// unansweredRequest returns a request that stays in flight.
+func unansweredRequest(t *testing.T, addrs []string) *transport.Request {
+	t.Helper()
+	c, err := transport.Wrap(t.Context(), clientOf(t, addrs, unanswered(deletes, true)), defaultPrefix+"/")
+	must(t, err)
+	defer c.Close()
+	req := new(transport.Request)
+	_, err = c.Commit(expect.Context(t), req, part{Then: []clientv3.Op{clientv3.OpDelete("lost")}})
+	if !req.InFlight() {
+		t.Fatalf("the lost request is not in flight: %v", err)
+	}
+	return req
 }
 
 func deletes(txn *pb.TxnRequest) bool {

@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/base/clock"
-	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 )
 
@@ -30,8 +28,8 @@ type lease struct {
 	over context.Context // ends when the lease can no longer be trusted
 	end  context.CancelFunc
 
-	renewing chan struct{} // a semaphore: one keep-alive at a time
-	made     hedgeState    // copies of the request that granted it
+	renewing chan struct{}     // a semaphore: one keep-alive at a time
+	made     transport.Request // copies of the request that granted it
 
 	term        uint64                // the last raft term seen before it was granted
 	outdated    atomic.Bool           // a later term was seen: see renew.go
@@ -39,9 +37,9 @@ type lease struct {
 	replacing   chan struct{}         // a semaphore: one replacement at a time
 
 	mu        sync.Mutex
-	renewedAt driver.Instant // when the last request that surely renewed it was sent
-	keepAlive *keepAlive     // the last answered keep-alive
-	epoch     int64          // the revision of its epoch key; 0 if there is none
+	renewedAt driver.Instant       // when the last request that surely renewed it was sent
+	keepAlive *transport.KeepAlive // the last answered keep-alive
+	epoch     int64                // the revision of its epoch key; 0 if there is none
 }
 
 // leases has one lease for each TTL in use.
@@ -62,15 +60,15 @@ func (l *lease) age() time.Duration { return driver.Now().Sub(l.since()) }
 // renewed records keep-alive b as a renewal, and reports whether it counts. term is the
 // raft term of a later answer. If b's answer had another term, it may have come from a
 // deposed leader.
-func (l *lease) renewed(b *keepAlive, term uint64) bool {
+func (l *lease) renewed(b *transport.KeepAlive, term uint64) bool {
 	l.observeTerm(term)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if b == nil || b.term != term {
+	if b == nil || b.Term != term {
 		return false
 	}
-	if b.sent.Sub(l.renewedAt) > 0 {
-		l.renewedAt = b.sent
+	if b.Sent.Sub(l.renewedAt) > 0 {
+		l.renewedAt = b.Sent
 	}
 	return true
 }
@@ -81,7 +79,7 @@ func (l *lease) observeTerm(term uint64) {
 	}
 }
 
-func (l *lease) lastKeepAlive() *keepAlive {
+func (l *lease) lastKeepAlive() *transport.KeepAlive {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.keepAlive
@@ -106,8 +104,7 @@ func (st *store) pool(limit int) *leases {
 // newLease grants the lease for a TTL.
 func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*lease, error) {
 	if p == st.lockLeases {
-		st.pin.UseTTL(ttl)
-		if err := st.ensureMarker(ctx); err != nil {
+		if err := st.client.PinFor(ctx, ttl); err != nil {
 			return nil, err
 		}
 	}
@@ -121,10 +118,10 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 	}
 	// A late copy of the request can grant the lease again after it has ended, but without
 	// its epoch key. So the lease needs an epoch key from the start: other late requests then fail.
-	if l.made.open.Load() > 0 {
+	if l.made.InFlight() {
 		if err := st.bumpEpoch(ctx, l); err != nil {
 			st.revoke(l)
-			return nil, classifyError(err)
+			return nil, transport.ClassifyError(err)
 		}
 	}
 	l.pool = p
@@ -137,74 +134,32 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	for attempt := range 10 {
 		l, err := st.grantOnce(ctx, ttl)
-		if errors.Is(err, clusterpin.ErrForeign) && st.guard != nil { // only a transaction can tell that the cluster was replaced
-			_, _, _ = st.readKeys(ctx)
-		}
-		if err != nil || !st.guard.inDoubt() {
+		if err != nil || !st.client.InDoubt() {
 			return l, err
 		}
-		if err = st.bumpEpoch(ctx, l); err == nil || isPermanent(err) { // New needs no write access
+		if err = st.bumpEpoch(ctx, l); err == nil || transport.IsPermanent(err) { // New needs no write access
 			return l, nil
 		}
 		if l.end(); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-			return nil, classifyError(err)
+			return nil, transport.ClassifyError(err)
 		}
 		if attempt%2 == 1 { // shifts the round robin, which could give each grant to the same server
-			_, _ = hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) { return st.client.Revoke(ctx, l.id) })
+			_ = st.client.Revoke(ctx, l.id)
 		}
 	}
 	return nil, errUnsettled
 }
 
 func (st *store) grantOnce(ctx context.Context, ttl time.Duration) (*lease, error) {
-	l := &lease{renewedAt: driver.Now(), term: st.term.Load(), renewing: make(chan struct{}, 1), replacing: make(chan struct{}, 1)}
-	id := mathrand.Int64N(1<<62) + 1
-	res, err := hedge(ctx, st, &l.made, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
-		id := id
-		if st.guard.servers() > 1 { // if two clusters had the lease, the wrong one could answer its keep-alives
-			id = mathrand.Int64N(1<<62) + 1
-		}
-		res, err := st.sendGrant(ctx, id, int64(ttl/time.Second))
-		if err != nil {
-			return nil, err
-		}
-		return res, st.guard.checkHeader(res.Header)
-	})
+	l := &lease{renewedAt: driver.Now(), term: st.client.Term(), renewing: make(chan struct{}, 1), replacing: make(chan struct{}, 1)}
+	res, err := st.client.Grant(ctx, &l.made, ttl)
 	if err != nil {
-		return nil, classifyError(err)
+		return nil, err
 	}
-	if res.Header.GetRaftTerm() == 0 {
-		return nil, errNoRaftTerm
-	}
-	st.term.Store(res.Header.RaftTerm)
 	l.term = min(l.term, res.Header.RaftTerm) // a restored cluster counts its terms anew
 	l.id, l.ttl = clientv3.LeaseID(res.ID), time.Duration(res.TTL)*time.Second
 	l.over, l.end = context.WithCancel(st.life)
 	return l, nil
-}
-
-// sendGrant names the lease's ID if it can, so that a copy of the request does not grant a
-// second one.
-func (st *store) sendGrant(ctx context.Context, id, seconds int64) (*pb.LeaseGrantResponse, error) {
-	if st.leaseClient == nil {
-		res, err := st.client.Grant(ctx, seconds)
-		if err != nil {
-			return nil, err
-		}
-		return &pb.LeaseGrantResponse{Header: res.ResponseHeader, ID: int64(res.ID), TTL: res.TTL}, nil
-	}
-	res, err := st.leaseClient.LeaseGrant(clientv3.WithRequireLeader(ctx), &pb.LeaseGrantRequest{TTL: seconds, ID: id})
-	if err = clientv3.ContextError(ctx, err); !errors.Is(err, rpctypes.ErrLeaseExist) {
-		return res, err
-	}
-	made, err := st.client.TimeToLive(ctx, clientv3.LeaseID(id)) // another copy made it
-	if err != nil {
-		return nil, err
-	}
-	if made.GrantedTTL == 0 { // it has ended, or a deposed leader does not know it
-		return nil, rpctypes.ErrLeaseNotFound
-	}
-	return &pb.LeaseGrantResponse{Header: made.ResponseHeader, ID: id, TTL: made.GrantedTTL}, nil
 }
 
 // maxLeaseKeys bounds the claims under one lease. The servers delete all keys of an expired
@@ -232,7 +187,7 @@ func (st *store) usable(ctx context.Context, l *lease, idle bool) (bool, error) 
 	// that a stream is silent.
 	renewed := make(chan error, 1)
 	st.bg.Go(func() {
-		ctx, cancel := context.WithTimeout(l.over, requestTimeout)
+		ctx, cancel := context.WithTimeout(l.over, transport.RequestTimeout)
 		defer cancel()
 		_, err := st.renewLease(ctx, l, driver.Now().Add(-fresh))
 		renewed <- err
@@ -244,7 +199,7 @@ func (st *store) usable(ctx context.Context, l *lease, idle bool) (bool, error) 
 		}
 		return err == nil, err
 	case <-ctx.Done():
-		return false, classifyError(ctx.Err())
+		return false, transport.ClassifyError(ctx.Err())
 	}
 }
 
@@ -260,11 +215,9 @@ func (st *store) revoke(l *lease) {
 
 func (st *store) revokeID(id clientv3.LeaseID) {
 	st.ending.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), max(2*time.Second, 3*st.latency.expected()))
+		ctx, cancel := context.WithTimeout(context.Background(), max(2*time.Second, 3*st.client.ExpectedLatency()))
 		defer cancel()
-		_, _ = hedge(ctx, st, new(hedgeState), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
-			return st.client.Revoke(ctx, id)
-		})
+		_ = st.client.Revoke(ctx, id)
 	})
 }
 
@@ -280,7 +233,7 @@ func (l *lease) lose() {
 // create no keys under the lease: see epochUnchanged.
 func (st *store) bumpEpoch(ctx context.Context, l *lease) error {
 	put := clientv3.OpPut(st.epochKey(l.id), "", clientv3.WithLease(l.id))
-	res, err := st.txn(ctx, new(hedgeState), part{then: []clientv3.Op{put}})
+	res, err := st.txn(ctx, new(transport.Request), part{Then: []clientv3.Op{put}})
 	if err == nil {
 		l.observeEpoch(res.rev)
 	}

@@ -9,37 +9,26 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/storekit/clusterpin"
+	"github.com/interlock-go/lock/etcd/internal/transport"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
 type store struct {
-	client        *clientv3.Client
-	leaseClient   pb.LeaseClient  // for calls that the client does not offer; nil for an in-process client
-	own           *connector      // nil for a user's client
-	guard         *guard          // nil unless it is a user's client
-	pin           *clusterpin.Pin // of own or guard
-	survives      driver.Faults   // thanks to several members
+	client        *transport.Client
+	survives      driver.Faults // thanks to several members
 	prefix        string
 	minTTL        time.Duration // the servers' shortest lease
 	lockLeases    *leases
 	waitLeases    *leases // of waiting keys
 	lastWaitLease atomic.Pointer[lease]
 	uncontended   atomic.Int64 // how many locks were free since a claim last had a place in a queue
-
-	term       atomic.Uint64 // the raft term of the last answer
-	keys       keyCache
-	latency    latencyTracker
-	hedging    chan struct{} // a semaphore: see maxHedged
-	keepAlives keepAliveSender
-	watches    watches
+	keys          keyCache
 
 	life   context.Context // ends with the store
 	end    context.CancelFunc
@@ -51,9 +40,8 @@ type store struct {
 // needs several.
 const maxBatch = 60
 
-// newStore returns a store that uses client. If own is not nil the store owns the
-// client, and closes it.
-func newStore(ctx context.Context, client *clientv3.Client, o Options, own *connector) (*store, error) {
+// storeOnClient returns a store that uses a user's client.
+func storeOnClient(ctx context.Context, client *clientv3.Client, o Options) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: nil context", lock.ErrInvalid)
 	}
@@ -66,19 +54,24 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, own *conn
 	if client.KV == nil || client.Lease == nil || client.Watcher == nil {
 		return nil, fmt.Errorf("%w: client has no connection", lock.ErrInvalid)
 	}
-	st := &store{client: client, minTTL: waitTTL, own: own, prefix: o.keyPrefix(), hedging: make(chan struct{}, maxHedged)}
-	if conn := client.ActiveConnection(); conn != nil {
-		st.leaseClient = pb.NewLeaseClient(conn)
+	wrapped, err := transport.Wrap(ctx, client, o.keyPrefix())
+	if err != nil {
+		return nil, err
 	}
+	return startStore(ctx, wrapped, o)
+}
+
+// newStore returns a store that owns client. It sends no request.
+func newStore(client *transport.Client, o Options) *store {
+	st := &store{client: client, minTTL: waitTTL, prefix: o.keyPrefix()}
 	st.lockLeases, st.waitLeases = st.pool(maxTTLs), st.pool(1)
-	st.watches.backoff = backoff.Exponential{Min: 500 * time.Millisecond, Max: 8 * time.Second}
 	st.life, st.end = context.WithCancel(context.Background())
-	if own == nil {
-		st.guard = &guard{client: client, markerKey: markerKey(st.prefix)}
-		st.pin = &st.guard.pin
-	} else if st.pin = &own.pin; own.readOnly {
-		return st, nil
-	}
+	return st
+}
+
+// startStore returns a store that is ready for locks, or else closes client.
+func startStore(ctx context.Context, client *transport.Client, o Options) (*store, error) {
+	st := newStore(client, o)
 	if err := st.start(ctx); err != nil {
 		go st.Close() //nolint:errcheck // it waits for the end of what was granted
 		return nil, err
@@ -88,16 +81,12 @@ func newStore(ctx context.Context, client *clientv3.Client, o Options, own *conn
 
 // start checks the servers, finds their minimum TTL, and prepares for renewals.
 func (st *store) start(ctx context.Context) error {
-	if st.guard != nil {
-		if err := st.ping(ctx); err != nil {
-			return err
-		}
-		if err := st.chooseCluster(ctx); err != nil {
-			return err
-		}
-	}
 	probe := make(chan error, 1)
-	st.bg.Go(func() { probe <- st.probeMembers(ctx) })
+	st.bg.Go(func() {
+		var err error
+		st.survives, err = st.client.Probe(ctx)
+		probe <- err
+	})
 	// If the TTL is too short for the servers, they grant a longer lease, and say so.
 	first, err := st.waitLeases.Enter(ctx, waitTTL)
 	for tries := 1; errors.Is(err, rpctypes.ErrLeaseNotFound) && tries < 3; tries++ { // it expired before the answer came
@@ -110,19 +99,10 @@ func (st *store) start(ctx context.Context) error {
 	} else if !errors.Is(err, rpctypes.ErrNoSpace) { // Acquire waits for space, and checks its TTL then
 		return err
 	}
-	if err := cmp.Or(<-probe, classifyError(ctx.Err())); err != nil {
+	if err := cmp.Or(<-probe, transport.ClassifyError(ctx.Err())); err != nil {
 		return err
 	}
-	if st.leaseClient == nil {
-		return nil
-	}
-	// Open the stream for renewals now: the first renewal cannot wait for it.
-	s, _ := st.stream(nil)
-	select {
-	case <-s.opened:
-	case <-ctx.Done():
-	case <-time.After(requestTimeout):
-	}
+	st.client.OpenKeepAliveStream(ctx) // the first renewal cannot wait for it
 	return nil
 }
 
@@ -188,17 +168,18 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// Close revokes the leases, and closes the client if the store owns it. If a lock was not
+// Checkup implements [checkup.Patient].
+func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
+	return st.client.Checkup(ctx)
+}
+
+// Close revokes the leases, and closes the connections of a URL. If a lock was not
 // freed because its work may still run, its lease is left to expire.
 func (st *store) Close() error {
 	st.lockLeases.Close()
 	st.waitLeases.Close()
 	st.ending.Close()
 	st.end()
-	st.bg.Close()
-	if st.own != nil {
-		defer st.own.close()
-		return st.client.Close()
-	}
-	return nil
+	defer st.bg.Close() // its tasks may wait for requests, which end with the client
+	return st.client.Close()
 }

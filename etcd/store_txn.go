@@ -12,14 +12,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 )
 
 // part is one claim's part of a transaction.
-type part struct {
-	ifs             []clientv3.Cmp
-	then, otherwise []clientv3.Op
-}
+type part = transport.Txn
 
 // result is the answer to a transaction.
 type result struct {
@@ -31,25 +29,12 @@ type result struct {
 
 // txn carries out parts as one transaction, which checks all conditions before it changes
 // anything.
-func (st *store) txn(ctx context.Context, sent *hedgeState, parts ...part) (result, error) {
-	res, err := hedge(ctx, st, sent, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		ctx = clientv3.WithRequireLeader(ctx) // a member that is cut off then says so at once
-		if len(parts) == 1 {
-			return st.commit(ctx, parts[0])
-		}
-		ops := make([]clientv3.Op, len(parts))
-		for i, p := range parts {
-			if ops[i] = clientv3.OpTxn(p.ifs, p.then, p.otherwise); len(p.ifs) == 0 && len(p.then) == 1 {
-				ops[i] = p.then[0] // costs the server less
-			}
-		}
-		return st.commit(ctx, part{then: ops})
-	})
+func (st *store) txn(ctx context.Context, sent *transport.Request, parts ...part) (result, error) {
+	res, err := st.client.Commit(ctx, sent, combine(parts))
 	if err != nil {
 		return result{}, err
 	}
-	st.term.Store(res.Header.RaftTerm)
-	r := result{rev: res.Header.Revision, term: res.Header.RaftTerm, copies: int(sent.sent.Load())}
+	r := result{rev: res.Header.Revision, term: res.Header.RaftTerm, copies: sent.Copies()}
 	if len(parts) == 1 {
 		r.parts = []*pb.TxnResponse{(*pb.TxnResponse)(res)}
 		return r, nil
@@ -64,16 +49,31 @@ func (st *store) txn(ctx context.Context, sent *hedgeState, parts ...part) (resu
 	return r, nil
 }
 
+func combine(parts []part) transport.Txn {
+	if len(parts) == 1 {
+		return parts[0]
+	}
+	ops := make([]clientv3.Op, len(parts))
+	for i, p := range parts {
+		if len(p.If) == 0 && len(p.Then) == 1 {
+			ops[i] = p.Then[0] // costs the server less
+		} else {
+			ops[i] = clientv3.OpTxn(p.If, p.Then, p.Else)
+		}
+	}
+	return transport.Txn{Then: ops}
+}
+
 // ifUnchanged carries out op unless kv was written or deleted since it was read.
 func ifUnchanged(kv *mvccpb.KeyValue, op clientv3.Op) part {
-	return part{ifs: []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision)}, then: []clientv3.Op{op}}
+	return part{If: []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision)}, Then: []clientv3.Op{op}}
 }
 
 // exchange carries out all the claims in one transaction. It returns those that need
 // another one at once.
 func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []*driver.Claim) {
 	st.fenceInFlight(ctx, claims)
-	sent := new(hedgeState)
+	sent := new(transport.Request)
 	parts := make([]part, len(claims))
 	for i, c := range claims {
 		if p := c.Data.(*claimState); c.Op == driver.Take {
@@ -89,7 +89,7 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 		}
 	}
 	gone := errors.Is(err, rpctypes.ErrLeaseNotFound)
-	if refused(err) { // nothing was done, perhaps because of a single claim or lease
+	if transport.IsRefused(err) { // nothing was done, perhaps because of a single claim or lease
 		cause := func(c *driver.Claim) any { return c }
 		if gone {
 			cause = neededLeases
@@ -105,7 +105,7 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 			p.leaseNotFound()
 			again = append(again, c)
 		case err != nil:
-			p.handleError(c, classifyError(err))
+			p.handleError(c, transport.ClassifyError(err))
 		case c.Op == driver.Free:
 			p.handleRelease(c, res, i)
 		case p.handleAcquire(ctx, st, c, res, i):

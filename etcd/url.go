@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
@@ -32,17 +33,15 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	own, endpoints := newConnector(config, markerKey(o.keyPrefix()), checkup.IsReadOnly(ctx)), strings.Join(config.Endpoints, ",")
-	var client *clientv3.Client
-	err := own.open(ctx)
-	if err == nil {
-		client, err = own.newClient()
-	}
+	endpoints := strings.Join(config.Endpoints, ",")
+	client, err := transport.Dial(ctx, config, o.keyPrefix())
 	if err != nil {
-		own.close()
-		return nil, fmt.Errorf("%s: %w", endpoints, classifyError(err))
+		return nil, fmt.Errorf("%s: %w", endpoints, err)
 	}
-	st, err := newStore(ctx, client, o, own)
+	if checkup.IsReadOnly(ctx) {
+		return newStore(client, o), nil
+	}
+	st, err := startStore(ctx, client, o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpoints, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
 )
 
 // waitTTL is how long a place in a queue outlives its claim's process, if the servers grant
@@ -23,7 +24,7 @@ const (
 func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 	var wake <-chan struct{}
 	if p := c.Data.(*claimState); p.watchPredecessor(st) {
-		wake = p.watch.wake
+		wake = p.watch.Wake()
 	}
 	select {
 	case <-wake:
@@ -40,8 +41,8 @@ func (p *claimState) beginWait(l *lease) {
 }
 
 // endWait ends the watch and the keep-alives of a wait.
-func (p *claimState) endWait(granted bool) {
-	p.watch.close(granted)
+func (p *claimState) endWait() {
+	p.watch.Close()
 	p.watch = nil
 	if p.waits {
 		p.waits = false
@@ -52,14 +53,12 @@ func (p *claimState) endWait(granted bool) {
 
 // watchPredecessor watches the key ahead. It returns false if there can be no watch at the moment.
 func (p *claimState) watchPredecessor(st *store) bool {
-	if w := p.watch; w != nil && (w.key != p.ahead || w.over.Load()) {
-		w.close(w.key != p.ahead)
-		p.watch = nil
+	keys := transport.Range{Key: p.ahead}
+	if p.ahead == p.queue {
+		keys.End = queueEnd(p.queue)
 	}
-	if p.watch == nil {
-		p.watch = st.watch(p.ahead, p.seen)
-	} else if p.watch.open.Load() {
-		p.watch.sure.Store(true)
+	if !p.watch.Reuse(keys) {
+		p.watch = st.client.WatchDelete(keys, p.seen)
 	}
 	return p.watch != nil
 }

@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -34,22 +34,20 @@ type keepAliveStream struct {
 
 	mu      sync.Mutex
 	stream  pb.Lease_LeaseKeepAliveClient
-	pending []*keepAlive // sent but not yet answered
+	pending []*KeepAlive // sent but not yet answered
 	err     error        // why it ended
 }
 
-// keepAlive is one keep-alive. The fields after done are set before done is closed.
-type keepAlive struct {
+// KeepAlive is one keep-alive. A deposed leader may have answered it.
+type KeepAlive struct {
+	Sent driver.Instant
+	Term uint64 // of raft, when it was answered
+
 	id   int64
-	sent driver.Instant
-	done chan struct{}
-	term uint64 // of raft, when it was answered
+	done chan struct{} // closed once Term, ttl and err are set
 	ttl  int64
 	err  error
 }
-
-// loginTime is how long a stream may take to open: a busy server is slow to log clients in.
-const loginTime = 2 * time.Second
 
 // maxDenials is how often a keep-alive is repeated after its token was refused: with a login,
 // and then with the new token at the next member. A member that has not applied the login
@@ -60,31 +58,45 @@ const maxDenials = 2
 // apply the login.
 const maxApplyPause = 500 * time.Millisecond
 
-// sendKeepAlive renews a lease at the servers.
-func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error) {
+// OpenKeepAliveStream saves the first keep-alive the time for that. A failure shows only then.
+func (c *Client) OpenKeepAliveStream(ctx context.Context) {
+	if c.leaseClient == nil {
+		return
+	}
+	s, _ := c.stream(nil)
+	select {
+	case <-s.opened:
+	case <-ctx.Done():
+	case <-time.After(RequestTimeout):
+	}
+}
+
+// KeepAlive renews a lease at the servers. It fails unless they answer with at least ttl.
+func (c *Client) KeepAlive(ctx context.Context, id clientv3.LeaseID, ttl time.Duration) (*KeepAlive, error) {
 	var last atomic.Pointer[keepAliveStream]
 	// Wait longer than usual before the second copy: it opens a new stream, which is
 	// costly.
-	b, err := hedge(ctx, st, &hedgeState{minDelay: min(l.ttl/8, time.Second)}, func(ctx context.Context) (*keepAlive, error) {
-		if st.leaseClient == nil {
-			return st.keepAliveOnce(ctx, l.id)
+	ka, err := hedge(ctx, c, &Request{minDelay: min(ttl/8, time.Second)}, func(ctx context.Context) (*KeepAlive, error) {
+		if c.leaseClient == nil {
+			return c.keepAliveOnce(ctx, id)
 		}
 		for denials, asked := 0, 1; ; {
-			s, fresh := st.stream(last.Load())
+			s, fresh := c.stream(last.Load())
 			last.Store(s)
-			b, err := s.roundTrip(ctx, int64(l.id))
+			ka, err := s.roundTrip(ctx, int64(id))
 			if needsLogin(err) && denials < maxDenials {
-				if denials++; denials == maxDenials && !backoff.Sleep(ctx, min(l.ttl/20, maxApplyPause)) {
+				denials++
+				if denials == maxDenials && !backoff.Sleep(ctx, min(ttl/20, maxApplyPause)) {
 					return nil, err
 				}
 				continue
 			}
-			if err == nil && b.ttl <= 0 && asked < st.guard.servers() { // the stream may lead to another cluster
+			if err == nil && ka.ttl <= 0 && asked < c.guard.servers() { // the stream may lead to another cluster
 				asked++
 				continue
 			}
 			if err == nil || fresh || ctx.Err() != nil {
-				return b, err
+				return ka, err
 			}
 			// The stream is an old one, which may have broken: try a new one.
 		}
@@ -92,47 +104,48 @@ func (st *store) sendKeepAlive(ctx context.Context, l *lease) (*keepAlive, error
 	switch {
 	case err != nil:
 		return nil, err
-	case b.ttl <= 0:
+	case ka.ttl <= 0:
 		return nil, rpctypes.ErrLeaseNotFound
-	case time.Duration(b.ttl)*time.Second < l.ttl: // etcd's grpc-proxy may answer with what is left, and renew nothing
+	case time.Duration(ka.ttl)*time.Second < ttl: // etcd's grpc-proxy may answer with what is left, and renew nothing
 		return nil, errNotRenewed
 	}
-	return b, nil
+	c.term.Store(ka.Term)
+	return ka, nil
 }
 
 // keepAliveOnce is for an in-process client, on which a stream costs nothing.
-func (st *store) keepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*keepAlive, error) {
+func (c *Client) keepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*KeepAlive, error) {
 	sent := driver.Now()
-	res, err := st.client.KeepAliveOnce(ctx, id)
+	res, err := c.client.KeepAliveOnce(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return &keepAlive{sent: sent, term: res.RaftTerm, ttl: res.TTL}, nil
+	return &KeepAlive{Sent: sent, Term: res.RaftTerm, ttl: res.TTL}, nil
 }
 
 var errNotRenewed = errors.New("a proxy answered the keep-alive without renewing the lease")
 
 // stream returns the current stream. It opens a new one if the current one has ended, or is
 // silent, the one that did not answer.
-func (st *store) stream(silent *keepAliveStream) (s *keepAliveStream, fresh bool) {
-	st.keepAlives.mu.Lock()
-	defer st.keepAlives.mu.Unlock()
+func (c *Client) stream(silent *keepAliveStream) (s *keepAliveStream, fresh bool) {
+	c.keepAlives.mu.Lock()
+	defer c.keepAlives.mu.Unlock()
 	login := false
-	if cur := st.keepAlives.cur; cur != nil {
+	if cur := c.keepAlives.cur; cur != nil {
 		if (cur != silent || cur.isOpening()) && !cur.over.Load() {
 			return cur, false
 		}
-		time.AfterFunc(requestTimeout, cur.end) // it may still answer
+		time.AfterFunc(RequestTimeout, cur.end) // it may still answer
 		// Other requests may not find out: in a rolling restart, other members still know the token.
 		login = cur.denied.Load() && !cur.login
 	}
-	ctx, cancel := context.WithCancel(st.life)
+	ctx, cancel := context.WithCancel(c.life)
 	if !login {
 		ctx = forStream(ctx)
 	}
 	s = &keepAliveStream{end: cancel, began: driver.Now(), login: login, opened: make(chan struct{})}
-	st.keepAlives.cur = s
-	st.bg.Go(func() { s.run(ctx, st.leaseClient) })
+	c.keepAlives.cur = s
+	c.bg.Go(func() { s.run(ctx, c.leaseClient) })
 	return s, true
 }
 
@@ -141,7 +154,7 @@ func (s *keepAliveStream) isOpening() bool {
 	case <-s.opened:
 		return false
 	default:
-		return driver.Now().Sub(s.began) < loginTime
+		return driver.Now().Sub(s.began) < slowLogin
 	}
 }
 
@@ -156,7 +169,8 @@ func (s *keepAliveStream) run(ctx context.Context, leases pb.LeaseClient) {
 	close(s.opened)
 	for err == nil {
 		var res *pb.LeaseKeepAliveResponse
-		if res, err = stream.Recv(); err == nil {
+		res, err = stream.Recv()
+		if err == nil {
 			err = s.answered(res)
 		}
 	}
@@ -166,9 +180,9 @@ func (s *keepAliveStream) run(ctx context.Context, leases pb.LeaseClient) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.err = err
-	for _, b := range s.pending {
-		b.err = s.err
-		close(b.done)
+	for _, ka := range s.pending {
+		ka.err = s.err
+		close(ka.done)
 	}
 	s.pending = nil
 }
@@ -181,15 +195,15 @@ func (s *keepAliveStream) answered(res *pb.LeaseKeepAliveResponse) error {
 	if len(s.pending) == 0 || s.pending[0].id != res.ID {
 		return errUnexpectedKeepAlive
 	}
-	b := s.pending[0]
+	ka := s.pending[0]
 	s.pending = s.pending[1:]
-	b.term, b.ttl = res.Header.RaftTerm, res.TTL
-	close(b.done)
+	ka.Term, ka.ttl = res.Header.RaftTerm, res.TTL
+	close(ka.done)
 	return nil
 }
 
 // roundTrip sends a keep-alive and waits for its answer.
-func (s *keepAliveStream) roundTrip(ctx context.Context, id int64) (*keepAlive, error) {
+func (s *keepAliveStream) roundTrip(ctx context.Context, id int64) (*KeepAlive, error) {
 	select {
 	case <-s.opened:
 	case <-ctx.Done():
@@ -200,13 +214,13 @@ func (s *keepAliveStream) roundTrip(ctx context.Context, id int64) (*keepAlive, 
 		defer s.mu.Unlock()
 		return nil, s.err
 	}
-	b := &keepAlive{id: id, sent: driver.Now(), done: make(chan struct{})}
-	s.pending = append(s.pending, b)
+	ka := &KeepAlive{id: id, Sent: driver.Now(), done: make(chan struct{})}
+	s.pending = append(s.pending, ka)
 	_ = s.stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) // if it fails the stream ends, and run says why
 	s.mu.Unlock()
 	select {
-	case <-b.done:
-		return b, b.err
+	case <-ka.done:
+		return ka, ka.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"cmp"
@@ -86,31 +86,33 @@ func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context
 		}
 		// A server waits for the raft index in a token, which another cluster may never reach.
 		// One that is slow without a token too is busy, and a login would make that worse.
-		checking, cancel := context.WithTimeout(ctx, loginTime/4)
+		checking, cancel := context.WithTimeout(ctx, slowLogin/4)
 		defer cancel()
 		_, busy := s.clusterID(checking)
 		return isTimeout(busy)
 	}
 	if l.user == "" {
-		settles("", requestTimeout)
+		settles("", RequestTimeout)
 		return err
 	}
 	current := l.current()
-	if current != "" && settles(current, loginTime) {
+	if current != "" && settles(current, slowLogin) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	own, _ := l.perServer.LoadOrStore(s.addr, make(chan struct{}, 1))
 	defer enter(ctx, own.(chan struct{}), loginTimeout)()
-	leave := enter(ctx, l.anyServer, loginTime) // another member's token will do, but that member may be frozen
+	leave := enter(ctx, l.anyServer, slowLogin) // another member's token will do, but that member may be frozen
 	l.mu.Lock()
-	if s.token = l.unverified; l.token != current {
+	s.token = l.unverified
+	if l.token != current {
 		s.token = l.token
 	}
 	l.mu.Unlock()
 	if s.token != "" && s.token != current {
-		if leave(); settles(s.token, loginTime) {
+		leave()
+		if settles(s.token, slowLogin) {
 			return err
 		}
 	}
@@ -118,8 +120,9 @@ func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context
 	l.mu.Lock()
 	l.unverified = cmp.Or(s.token, l.unverified)
 	l.mu.Unlock()
-	if leave(); err == nil {
-		settles(s.token, requestTimeout)
+	leave()
+	if err == nil {
+		settles(s.token, RequestTimeout)
 	}
 	return err
 }
@@ -191,6 +194,10 @@ func (l *logins) finish(call *loginCall) {
 	})
 }
 
+// slowLogin is after what time a login, or a stream that needs one, counts as late. A busy server is
+// slow to log clients in.
+const slowLogin = 2 * time.Second
+
 // loginTimeout allows for many clients that log in at once. A server finishes checking a
 // password even if the client has given up.
 const loginTimeout = 30 * time.Second
@@ -207,12 +214,13 @@ func loginWithRetry(ctx context.Context, login func() (string, error)) (string, 
 		}
 	}
 	go start()
-	late := time.NewTimer(loginTime)
+	late := time.NewTimer(slowLogin)
 	defer late.Stop()
-	for open, pause := 1, loginTime; ; {
+	for open, pause := 1, slowLogin; ; {
 		select {
 		case a := <-answers:
-			if open--; a.err == nil || refused(a.err) || open == 0 || ctx.Err() != nil {
+			open--
+			if a.err == nil || IsRefused(a.err) || open == 0 || ctx.Err() != nil {
 				return a.token, a.err
 			}
 		case <-late.C:

@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -49,9 +49,9 @@ type route struct {
 	err      error       // of the last attempt to connect
 }
 
-func newConnector(config clientv3.Config, markerKey string, readOnly bool) *connector {
+func newConnector(config clientv3.Config, markerKey string) *connector {
 	c := &connector{
-		config: config, markerKey: markerKey, readOnly: readOnly, direct: !slices.ContainsFunc(config.Endpoints, hasHTTPProxy),
+		config: config, markerKey: markerKey, direct: !slices.ContainsFunc(config.Endpoints, hasHTTPProxy),
 		logins:  logins{user: config.Username, password: config.Password, anyServer: make(chan struct{}, 1)},
 		changed: make(chan struct{}), replaced: make(chan struct{}),
 	}
@@ -96,7 +96,8 @@ func (c *connector) maintain(r *route) {
 		}
 		// Longer pauses would use up a short TTL, but a server that answers may check a password
 		// each time.
-		if pause.Max = 250 * time.Millisecond; foreign || refused(err) {
+		pause.Max = 250 * time.Millisecond
+		if foreign || IsRefused(err) {
 			pause.Max = refusalPause
 		}
 		backoff.Sleep(c.life, pause.Next())
@@ -117,22 +118,23 @@ func (c *connector) recordFailure(r *route, err error) bool {
 		return false
 	}
 	r.err = err
-	c.routesChanged()
-	if !c.allRefuse() {
+	c.routesChangedLocked()
+	if !c.allRefuseLocked() {
 		c.verdict = nil
 		return false
 	}
 	return true
 }
 
-// allRefuse reports whether the last error of every route is permanent. c.mu is held.
-func (c *connector) allRefuse() bool {
-	return !slices.ContainsFunc(c.routes, func(r *route) bool { return !isPermanent(r.err) })
+// allRefuseLocked reports whether the last error of every route is permanent.
+func (c *connector) allRefuseLocked() bool {
+	return !slices.ContainsFunc(c.routes, func(r *route) bool { return !IsPermanent(r.err) })
 }
 
-// routesChanged tells the waiters and the pin. c.mu is held.
-func (c *connector) routesChanged() {
-	if notify(&c.changed); slices.ContainsFunc(c.routes, isConnected) {
+// routesChangedLocked tells the waiters and the pin.
+func (c *connector) routesChangedLocked() {
+	notify(&c.changed)
+	if slices.ContainsFunc(c.routes, isConnected) {
 		_ = c.pin.Check(c.pin.ID()) // ends a Miss
 	} else {
 		c.pin.Miss()
@@ -153,7 +155,8 @@ func (c *connector) connect(ctx context.Context, r *route) error {
 	if err != nil {
 		return err
 	}
-	if err = c.verify(ctx, s); err == nil && old != nil {
+	err = c.verify(ctx, s)
+	if err == nil && old != nil {
 		err = s.checkQuorum(ctx)
 	}
 	if err != nil {
@@ -167,7 +170,7 @@ func (c *connector) connect(ctx context.Context, r *route) error {
 // checkQuorum needs no login: a member confirms its leader before it checks the rights for a read.
 func (s *serverConn) checkQuorum(ctx context.Context) error {
 	_, err := pb.NewKVClient(s.ClientConn).Range(clientv3.WithRequireLeader(ctx), &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
-	if err = clientv3.ContextError(ctx, err); refused(err) {
+	if err = clientv3.ContextError(ctx, err); IsRefused(err) {
 		return nil
 	}
 	return err
@@ -188,11 +191,11 @@ func (c *connector) install(r *route, old, s *serverConn) {
 	inUse, retire := context.WithCancel(c.life)
 	s.retire = retire
 	r.conn, r.err, c.verdict = s, nil, nil
-	c.routesChanged()
+	c.routesChangedLocked()
 	c.bg.Go(func() {
 		s.WaitForStateChange(inUse, connectivity.Ready)
 		c.drop(s)
-		backoff.Sleep(c.life, requestTimeout) // requests that are under way may still be answered
+		backoff.Sleep(c.life, RequestTimeout) // requests that are under way may still be answered
 		_ = s.Close()
 	})
 }
@@ -205,7 +208,7 @@ func (c *connector) drop(s *serverConn) {
 	for _, r := range c.routes {
 		if r.conn == s {
 			r.conn = nil
-			c.routesChanged()
+			c.routesChangedLocked()
 		}
 	}
 }
@@ -232,7 +235,7 @@ func (c *connector) replaceAll() {
 			continue
 		}
 		c.bg.Go(func() {
-			ctx, cancel := context.WithTimeout(c.life, dialTimeout+requestTimeout)
+			ctx, cancel := context.WithTimeout(c.life, dialTimeout+RequestTimeout)
 			defer cancel()
 			if !c.waitsOnlyForLogin(r) {
 				_ = c.connect(ctx, r)
@@ -244,14 +247,14 @@ func (c *connector) replaceAll() {
 // waitsOnlyForLogin reports whether r's connection works while a login is slow. A new connection
 // would give the busy server another password to check.
 func (c *connector) waitsOnlyForLogin(r *route) bool {
-	ctx, cancel := context.WithTimeout(c.life, loginTime)
+	ctx, cancel := context.WithTimeout(c.life, slowLogin)
 	defer cancel()
 	s, _ := c.connOf(r)
 	return s != nil && c.logins.pending() && s.checkQuorum(ctx) == nil
 }
 
 // isRejection reports whether a server answered, but cannot be used.
-func isRejection(err error) bool { return errors.Is(err, clusterpin.ErrForeign) || isPermanent(err) }
+func isRejection(err error) bool { return errors.Is(err, clusterpin.ErrForeign) || IsPermanent(err) }
 
 // generation returns a channel that is closed when the next connection is replaced. c may be nil.
 func (c *connector) generation() <-chan struct{} {

@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"cmp"
@@ -52,8 +52,8 @@ func tally(votes []vote) vote {
 			all.conn = cmp.Or(all.conn, v.conn)
 			lead++
 		case v.err != nil:
-			failed = append(failed, errclass.Attempt{Err: classifyError(v.err)})
-			if refused(v.err) {
+			failed = append(failed, errclass.Attempt{Err: ClassifyError(v.err)})
+			if IsRefused(v.err) {
 				lead--
 			}
 		}
@@ -70,8 +70,15 @@ func tally(votes []vote) vote {
 // tieWait is how long Open waits for the other half of the servers once one half agrees.
 const tieWait = time.Second
 
-// collect asks n voters at once. With early it returns as soon as the rest cannot outvote a cluster.
-func collect(n int, early bool, ask func(i int) vote) []vote {
+type surveyKind uint8
+
+const (
+	surveyAtOpen surveyKind = iota // ends as soon as the rest cannot outvote a cluster
+	surveyAll                      // asks only the addresses that DNS confirms now, and waits for all
+)
+
+// collect asks n voters at once.
+func collect(n int, kind surveyKind, ask func(i int) vote) []vote {
 	votes, arrived, done := make([]vote, n), make([]vote, n), make(chan int, n)
 	for i := range n {
 		go func() {
@@ -86,8 +93,9 @@ func collect(n int, early bool, ask func(i int) vote) []vote {
 		case i := <-done:
 			votes[i] = arrived[i]
 			id := votes[i].id
-			switch counts[id]++; {
-			case !early || id == "":
+			counts[id]++
+			switch {
+			case kind == surveyAll || id == "":
 			case 2*counts[id] > n:
 				return votes
 			case 2*counts[id] == n:
@@ -100,14 +108,13 @@ func collect(n int, early bool, ask func(i int) vote) []vote {
 	return votes
 }
 
-// survey asks every address of every endpoint for its cluster, and returns a vote for each
-// endpoint. After Open it asks only the addresses that DNS confirms now, and waits for all.
-func (c *connector) survey(ctx context.Context, opening bool) []vote {
+// survey asks every address of every endpoint for its cluster, and returns a vote for each endpoint.
+func (c *connector) survey(ctx context.Context, kind surveyKind) []vote {
 	lookup := net.DefaultResolver.LookupHost
-	if opening {
+	if kind == surveyAtOpen {
 		lookup = c.dialer.Lookup
 	}
-	return collect(len(c.routes), opening, func(i int) vote {
+	return collect(len(c.routes), kind, func(i int) vote {
 		endpoint := c.routes[i].endpoint
 		host, port, err := net.SplitHostPort(endpoint)
 		if err != nil || !c.direct {
@@ -117,10 +124,10 @@ func (c *connector) survey(ctx context.Context, opening bool) []vote {
 		if err != nil {
 			return vote{err: err}
 		}
-		if opening && len(ips) == 1 { // several names may share it, and the dialer must know which one to follow
+		if kind == surveyAtOpen && len(ips) == 1 { // several names may share it, and the dialer must know which one to follow
 			return c.ask(ctx, endpoint, endpoint)
 		}
-		votes := collect(len(ips), opening, func(i int) vote { return c.ask(ctx, endpoint, net.JoinHostPort(ips[i], port)) })
+		votes := collect(len(ips), kind, func(i int) vote { return c.ask(ctx, endpoint, net.JoinHostPort(ips[i], port)) })
 		return tally(inUsedFamilies(ips, votes))
 	})
 }
@@ -147,7 +154,7 @@ func (c *connector) ask(ctx context.Context, endpoint, addr string) vote {
 		return vote{err: err}
 	}
 	id, err := c.identify(ctx, s)
-	return vote{id: id, err: err, conn: s, reached: s.socket.Load() != nil, denied: isPermanent(err) || errors.Is(err, errNoRaftTerm), unanimous: err == nil}
+	return vote{id: id, err: err, conn: s, reached: s.socket.Load() != nil, denied: IsPermanent(err) || errors.Is(err, errNoRaftTerm), unanimous: err == nil}
 }
 
 // errMarked means that a marker was written, so the servers must be asked again: those without
@@ -179,7 +186,7 @@ func (c *connector) open(ctx context.Context) error {
 		case v.mixed && c.readOnly: // Checkup reports it, and every request fails
 			c.verdict = v.err
 			return nil
-		case v.mixed, v.denied, time.Since(began) >= requestTimeout:
+		case v.mixed, v.denied, time.Since(began) >= RequestTimeout:
 			return v.err
 		case attempt > 1 && c.logins.user == "" && !cannotServe(v.err): // only a login waits for a connection
 			return v.err
@@ -193,15 +200,15 @@ func (c *connector) open(ctx context.Context) error {
 func (c *connector) tryOpen(ctx context.Context) vote {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	votes := c.survey(ctx, true)
+	votes := c.survey(ctx, surveyAtOpen)
 	all := tally(votes)
 	if all.err != nil {
 		return all
 	}
 	if !isMarked(all.id) && !c.readOnly {
-		ctx, cancel := context.WithTimeout(withToken(ctx, all.conn.token), requestTimeout)
+		ctx, cancel := context.WithTimeout(withToken(ctx, all.conn.token), RequestTimeout)
 		defer cancel()
-		if _, err := createMarker(ctx, all.conn.kv(), c.markerKey); !refused(err) { // Open needs neither space nor write access
+		if _, err := createMarker(ctx, all.conn.kv(), c.markerKey); !IsRefused(err) { // Open needs neither space nor write access
 			return vote{err: cmp.Or(err, errMarked)}
 		}
 	}
@@ -218,15 +225,16 @@ func (c *connector) tryOpen(ctx context.Context) vote {
 func (c *connector) reconsider() {
 	ctx, cancel := context.WithTimeout(c.life, dialer.CallbackTimeout)
 	defer cancel()
-	votes := c.survey(ctx, false)
+	votes := c.survey(ctx, surveyAll)
 	all := tally(votes)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch c.verdict = nil; {
+	c.verdict = nil
+	switch {
 	case slices.ContainsFunc(c.routes, isConnected):
 	case all.unanimous && c.pin.Follow(idsOf(votes)):
 		c.logins.use(all.conn.token)
-	case isPermanent(all.err) && c.allRefuse():
+	case IsPermanent(all.err) && c.allRefuseLocked():
 		c.verdict = all.err
 	}
 }

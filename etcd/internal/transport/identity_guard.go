@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 
 // guard keeps a user's client to the pinned cluster. That client chooses the server of each
 // request, so every transaction is conditional on the marker, and a request that another cluster
-// has answered is repeated. A store with a connector has a nil guard.
+// has answered is repeated. A Client with a connector has a nil guard.
 type guard struct {
 	client    *clientv3.Client
 	markerKey string
@@ -42,36 +42,36 @@ func (g *guard) servers() int {
 }
 
 // chooseCluster pins the cluster of a user's client.
-func (st *store) chooseCluster(ctx context.Context) error {
+func (c *Client) chooseCluster(ctx context.Context) error {
 	for attempt := 1; ; attempt++ {
-		id, err := st.sampleServers(ctx)
+		id, err := c.sampleServers(ctx)
 		if errors.Is(err, clusterpin.ErrMixed) && attempt < 3 { // another Locker may just have written the marker
 			continue
 		} else if err != nil {
 			return err
 		}
-		st.pin.Set(id)
+		c.pin.Set(id)
 		// Servers without a marker may belong to different clusters, so ask again after writing one.
-		if err := st.ensureMarker(ctx); err != nil || st.pin.ID() == id || attempt > 10 {
+		if err := c.ensureMarker(ctx); err != nil || c.pin.ID() == id || attempt > 10 {
 			return err
 		}
 	}
 }
 
 // sampleServers reads the marker until most endpoints have shown the same cluster, or for tieWait.
-func (st *store) sampleServers(ctx context.Context) (string, error) {
+func (c *Client) sampleServers(ctx context.Context) (string, error) {
 	type server struct {
 		member   uint64
 		identity string
 	}
-	g, seen := st.guard, make(map[server]string)
+	g, seen := c.guard, make(map[server]string)
 	var first time.Time
 	for reads := 1; ; reads++ {
-		res, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
-			return st.client.Get(ctx, g.markerKey)
+		res, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
+			return c.client.Get(ctx, g.markerKey)
 		})
 		if err != nil {
-			return "", classifyError(cannotRead(st.prefix, err))
+			return "", ClassifyError(cannotRead(c.prefix, err))
 		}
 		if res.Header.GetRaftTerm() == 0 {
 			return "", errNoRaftTerm
@@ -146,11 +146,11 @@ func (g *guard) checkHeader(header *pb.ResponseHeader) error {
 	return nil
 }
 
-// commit carries out a transaction. With a guard it does nothing in a cluster without the marker.
-func (st *store) commit(ctx context.Context, t part) (*clientv3.TxnResponse, error) {
-	g := st.guard
+// commitOnce sends one copy of a transaction. With a guard it does nothing in a cluster without the marker.
+func (c *Client) commitOnce(ctx context.Context, t Txn) (*clientv3.TxnResponse, error) {
+	g := c.guard
 	if g == nil {
-		return st.client.Txn(ctx).If(t.ifs...).Then(t.then...).Else(t.otherwise...).Commit()
+		return c.client.Txn(ctx).If(t.If...).Then(t.Then...).Else(t.Else...).Commit()
 	}
 	pinned := g.pin.ID()
 	marked := clientv3.Compare(clientv3.CreateRevision(g.markerKey), "=", 0)
@@ -158,18 +158,18 @@ func (st *store) commit(ctx context.Context, t part) (*clientv3.TxnResponse, err
 		marked = clientv3.Compare(clientv3.Value(g.markerKey), "=", marker)
 	}
 	// Nesting the whole transaction would make etcd treat a read as a write.
-	otherwise := append(slices.Clone(t.otherwise), clientv3.OpGet(g.markerKey))
-	for i, op := range t.otherwise {
+	otherwise := append(slices.Clone(t.Else), clientv3.OpGet(g.markerKey))
+	for i, op := range t.Else {
 		if !op.IsGet() {
 			otherwise[i] = clientv3.OpTxn([]clientv3.Cmp{marked}, []clientv3.Op{op}, nil)
 		}
 	}
-	res, err := st.client.Txn(ctx).If(append(slices.Clip(t.ifs), marked)...).Then(t.then...).Else(otherwise...).Commit()
+	res, err := c.client.Txn(ctx).If(append(slices.Clip(t.If), marked)...).Then(t.Then...).Else(otherwise...).Commit()
 	if err != nil {
 		return nil, err
 	}
 	id := identityOf(res.Header, nil) + strings.TrimPrefix(pinned, withoutMarker(pinned))
-	if last := len(t.otherwise); !res.Succeeded {
+	if last := len(t.Else); !res.Succeeded {
 		id = identityOf(res.Header, res.Responses[last].GetResponseRange().GetKvs())
 		res.Responses = res.Responses[:last]
 	}
@@ -197,7 +197,8 @@ func (g *guard) handleOther(ctx context.Context, member uint64, id string) error
 		g.foreign = make(map[uint64]string)
 	}
 	g.foreign[member] = id
-	if g.pin.Miss(); g.pin.Follow(g.forEachServer(slices.Collect(maps.Values(g.foreign)))) {
+	g.pin.Miss()
+	if g.pin.Follow(g.forEachServer(slices.Collect(maps.Values(g.foreign)))) {
 		g.foreign = nil
 	}
 	return clusterpin.ErrForeign

@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -20,6 +21,8 @@ import (
 // is not enough: etcd derives it from the first members' peer URLs and the cluster token, so
 // clusters that were set up alike share it. The marker, a random value under the prefix, is not
 // enough either: a snapshot copies it.
+
+func markerKey(prefix string) string { return prefix + "~cluster" }
 
 func identityOf(header *pb.ResponseHeader, marker []*mvccpb.KeyValue) string {
 	id := strconv.FormatUint(header.GetClusterId(), 16)
@@ -46,23 +49,30 @@ func createMarker(ctx context.Context, kv clientv3.KV, key string) (string, erro
 	return identityOf(res.Header, res.Responses[len(res.Responses)-1].GetResponseRange().GetKvs()), nil
 }
 
+// PinFor prepares for a lease of ttl on which somebody will rely. The cluster gets its marker, and
+// must from now on be unreachable for at least ttl before another one can take its place.
+func (c *Client) PinFor(ctx context.Context, ttl time.Duration) error {
+	c.pin.UseTTL(ttl)
+	return c.ensureMarker(ctx)
+}
+
 // ensureMarker writes a marker that Open could not write, or that was deleted.
-func (st *store) ensureMarker(ctx context.Context) error {
-	pinned := st.pin.ID()
+func (c *Client) ensureMarker(ctx context.Context) error {
+	pinned := c.pin.ID()
 	if isMarked(pinned) {
 		return nil
 	}
-	id, err := hedge(ctx, st, new(hedgeState), func(ctx context.Context) (string, error) {
-		id, err := createMarker(ctx, st.client, markerKey(st.prefix))
+	id, err := hedge(ctx, c, new(Request), func(ctx context.Context) (string, error) {
+		id, err := createMarker(ctx, c.client, markerKey(c.prefix))
 		if err == nil && withoutMarker(id) != pinned {
 			err = clusterpin.ErrForeign
 		}
 		return id, err
 	})
 	if err == nil {
-		st.pin.Set(id)
-	} else if !refused(err) { // otherwise the lock is refused too
-		return classifyError(err)
+		c.pin.Set(id)
+	} else if !IsRefused(err) { // otherwise the next write is refused too
+		return ClassifyError(err)
 	}
 	return nil
 }
@@ -73,7 +83,7 @@ func (s *serverConn) kv() clientv3.KV {
 
 // clusterID returns the identity without the marker. An empty transaction needs no login.
 func (s *serverConn) clusterID(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	res, err := s.kv().Txn(ctx).Commit()
 	if err != nil {
@@ -90,7 +100,7 @@ func (c *connector) identify(ctx context.Context, s *serverConn) (string, error)
 		return err
 	})
 	if err == nil && len(res.Kvs) == 0 && !c.readOnly { // this member may lag
-		ctx, cancel := context.WithTimeout(withToken(ctx, cmp.Or(s.token, c.logins.current())), requestTimeout)
+		ctx, cancel := context.WithTimeout(withToken(ctx, cmp.Or(s.token, c.logins.current())), RequestTimeout)
 		defer cancel()
 		res, err = s.kv().Get(clientv3.WithRequireLeader(ctx), c.markerKey)
 	}
@@ -114,7 +124,7 @@ func (c *connector) verify(ctx context.Context, s *serverConn) error {
 		switch id, err := s.clusterID(ctx); {
 		case err == nil && id != withoutMarker(pinned):
 			return clusterpin.ErrForeign
-		case err != nil && !refused(err):
+		case err != nil && !IsRefused(err):
 			return err
 		}
 	}
@@ -134,7 +144,7 @@ func (c *connector) verify(ctx context.Context, s *serverConn) error {
 
 // rereadMarker pins the identity that a verified connection reports.
 func (c *connector) rereadMarker(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	var res pb.RangeResponse
 	if c.invoke(ctx, "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte(c.markerKey)}, &res, nil, nil) == nil {

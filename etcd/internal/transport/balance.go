@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -36,7 +36,7 @@ const maxLogins = 10
 // invoke is a grpc.UnaryClientInterceptor.
 func (c *connector) invoke(ctx context.Context, method string, req, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	for logins := 0; ; {
-		s, err := c.pick(ctx, waitsForReady(opts))
+		s, err := c.pick(ctx, policyOf(opts))
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (c *connector) newStream(ctx context.Context, desc *grpc.StreamDesc, _ *grp
 		}
 	}
 	for {
-		s, err := c.pick(ctx, waitsForReady(opts))
+		s, err := c.pick(ctx, policyOf(opts))
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +92,7 @@ func (c *connector) refreshLogin(ctx context.Context, stale string) error {
 		var asked sync.Map // a copy on the same connection would only double a busy server's work
 		return loginWithRetry(ctx, func() (string, error) {
 			for range c.routes {
-				s, err := c.pick(ctx, true)
+				s, err := c.pick(ctx, waitForReady)
 				if err != nil {
 					return "", err
 				}
@@ -105,16 +105,25 @@ func (c *connector) refreshLogin(ctx context.Context, stale string) error {
 	})
 }
 
-func waitsForReady(opts []grpc.CallOption) bool {
-	return slices.ContainsFunc(opts, func(o grpc.CallOption) bool {
-		f, ok := o.(grpc.FailFastCallOption)
-		return ok && !f.FailFast
-	})
+// waitPolicy says what a request does while the servers are merely unreachable.
+type waitPolicy uint8
+
+const (
+	failFast waitPolicy = iota
+	waitForReady
+)
+
+func policyOf(opts []grpc.CallOption) waitPolicy {
+	for _, o := range opts {
+		if f, ok := o.(grpc.FailFastCallOption); ok && !f.FailFast {
+			return waitForReady
+		}
+	}
+	return failFast
 }
 
-// pick returns the connections in turn. It fails once no endpoint could be connected, except that
-// with wait it waits for servers that are merely unreachable.
-func (c *connector) pick(ctx context.Context, wait bool) (*serverConn, error) {
+// pick returns the connections in turn. It fails once no endpoint could be connected, as policy says.
+func (c *connector) pick(ctx context.Context, policy waitPolicy) (*serverConn, error) {
 	for {
 		c.mu.Lock()
 		for range c.routes {
@@ -124,7 +133,7 @@ func (c *connector) pick(ctx context.Context, wait bool) (*serverConn, error) {
 				return s, nil
 			}
 		}
-		changed, err := c.changed, c.failure(wait)
+		changed, err := c.changed, c.failureLocked(policy)
 		c.mu.Unlock()
 		if err != nil {
 			return nil, err
@@ -137,20 +146,20 @@ func (c *connector) pick(ctx context.Context, wait bool) (*serverConn, error) {
 	}
 }
 
-// failure returns the error of pick while there is no connection, or nil to wait. c.mu is held.
+// failureLocked returns the error of pick while there is no connection, or nil to wait.
 // Callers get only the text of what an unverified server has answered, so that none acts on it.
-func (c *connector) failure(wait bool) error {
+func (c *connector) failureLocked(policy waitPolicy) error {
 	if c.verdict != nil || slices.ContainsFunc(c.routes, func(r *route) bool { return r.err == nil }) {
 		return c.verdict
 	}
 	for _, r := range c.routes {
-		if isPermanent(r.err) {
+		if IsPermanent(r.err) {
 			return fmt.Errorf("%w: %s: %v", driver.ErrUnavailable, r.endpoint, r.err)
 		} else if isRejection(r.err) {
 			return fmt.Errorf("%s: %w", r.endpoint, r.err)
 		}
 	}
-	if wait {
+	if policy == waitForReady {
 		return nil
 	}
 	return status.Error(codes.Unavailable, status.Convert(c.routes[0].err).Message())

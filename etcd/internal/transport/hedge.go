@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -11,15 +11,16 @@ import (
 )
 
 const (
-	requestTimeout = 5 * time.Second // the longest time for one request
-	maxCopies      = 5               // of a request over the same connections
+	// RequestTimeout limits the wait for one copy of a request.
+	RequestTimeout = 5 * time.Second
+	maxCopies      = 5 // of a request over the same connections
 	// maxHedged is how many requests may have a recent copy that is unanswered. On a busy server all
 	// answers are late, and a copy of each would keep it busy for good.
 	maxHedged = 8
 )
 
-// hedgeState counts the copies of one request.
-type hedgeState struct {
+// Request counts the copies of one request. Each call needs a new one.
+type Request struct {
 	minDelay time.Duration // the shortest wait before the second copy
 	probe    bool          // not measured: as the first sample, a read would make all writes seem late
 	sent     atomic.Int32
@@ -27,11 +28,25 @@ type hedgeState struct {
 	unread   atomic.Int32 // copies that were carried out, but whose answers nobody read
 }
 
+// Copies returns how many copies were sent.
+func (r *Request) Copies() int { return int(r.sent.Load()) }
+
+// InFlight reports whether a copy may still be carried out. After a timeout or a broken connection
+// that stays true for ever.
+func (r *Request) InFlight() bool { return r.open.Load() > 0 }
+
+// Unread reports whether a copy was carried out whose answer the caller did not get. It is final
+// once the call has returned and InFlight has been false, so ask in that order.
+func (r *Request) Unread() bool { return r.unread.Load() > 0 }
+
+// ExpectedLatency returns the time within which an answer usually comes.
+func (c *Client) ExpectedLatency() time.Duration { return c.latency.expected() }
+
 // hedge sends a request, and another copy of it whenever the answer is late: a frozen
 // server keeps its connection open but does not answer. The client sends each copy to the
 // next server. The first answer counts. The other copies are not cancelled, so that their
 // answers show that they can no longer be carried out.
-func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(context.Context) (T, error)) (T, error) {
+func hedge[T any](ctx context.Context, c *Client, req *Request, send func(context.Context) (T, error)) (T, error) {
 	if ctx.Err() != nil {
 		var none T
 		return none, ctx.Err()
@@ -42,27 +57,27 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 	}
 	answers := make(chan answer, 2*maxCopies)
 	var generation <-chan struct{} // of the connections that the last copy used
-	reconnected := func() bool { return c.sent.Load() < 2*maxCopies && st.own.generation() != generation }
-	var release func() // frees the request's slot of st.hedging; nil before it has had one
+	reconnected := func() bool { return req.sent.Load() < 2*maxCopies && c.connector.generation() != generation }
+	var release func() // frees the request's slot of c.hedging; nil before it has had one
 	start := func() {
 		answered := release
-		generation = st.own.generation()
-		c.sent.Add(1)
-		c.open.Add(1)
-		st.bg.Go(func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+		generation = c.connector.generation()
+		req.sent.Add(1)
+		req.open.Add(1)
+		c.bg.Go(func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestTimeout)
 			defer cancel()
-			defer context.AfterFunc(st.life, cancel)()
+			defer context.AfterFunc(c.life, cancel)()
 			began := driver.Now()
-			res, err := skipForeign(ctx, st.guard, send)
+			res, err := skipForeign(ctx, c.guard, send)
 			if err == nil {
-				if !c.probe {
-					st.latency.observe(driver.Now().Sub(began))
+				if !req.probe {
+					c.latency.observe(driver.Now().Sub(began))
 				}
-				c.unread.Add(1) // before open falls: see claimState.mayExist
+				req.unread.Add(1) // before open falls: see Unread
 			}
-			if err == nil || refused(err) {
-				c.open.Add(-1)
+			if err == nil || IsRefused(err) {
+				req.open.Add(-1)
 			}
 			if answered != nil {
 				answered()
@@ -71,7 +86,7 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 		})
 	}
 	start()
-	late := max(c.minDelay, st.latency.hedgeDelay())
+	late := max(req.minDelay, c.latency.hedgeDelay())
 	next := time.NewTimer(late)
 	defer next.Stop()
 	var semaphore chan struct{} // nil unless the first copy is due
@@ -79,35 +94,38 @@ func hedge[T any](ctx context.Context, st *store, c *hedgeState, send func(conte
 		select {
 		case a := <-answers:
 			if a.err == nil {
-				c.unread.Add(-1)
+				req.unread.Add(-1)
 			}
-			if isInterrupted(a.err) && (c.sent.Load() == 1 || reconnected()) {
+			if isInterrupted(a.err) && (req.sent.Load() == 1 || reconnected()) {
 				start()
 			}
 			// Another address may serve, so a member that cannot counts as silent for a while.
-			retry := cannotServe(a.err) && c.sent.Load() < maxCopies
-			if failed++; a.err == nil || refused(a.err) || failed == c.sent.Load() && !retry {
+			retry := cannotServe(a.err) && req.sent.Load() < maxCopies
+			failed++
+			if a.err == nil || IsRefused(a.err) || failed == req.sent.Load() && !retry {
 				return a.res, a.err
 			}
 		case <-next.C:
-			if st.latency.observeTimeout(late, st.own != nil) {
-				st.own.replaceAll()
+			reconnect := c.latency.observeTimeout(late)
+			if reconnect && c.connector != nil {
+				c.connector.replaceAll()
 			}
 			if release == nil {
-				semaphore = st.hedging
-			} else if c.sent.Load() < maxCopies {
+				semaphore = c.hedging
+			} else if req.sent.Load() < maxCopies {
 				start()
 			}
 			next.Reset(late)
 		case semaphore <- struct{}{}:
-			semaphore, release = nil, sync.OnceFunc(func() { <-st.hedging })
-			time.AfterFunc(silence, release)
+			semaphore, release = nil, sync.OnceFunc(func() { <-c.hedging })
+			time.AfterFunc(maxSilence, release)
 			next.Reset(late)
-			if c.sent.Load() < maxCopies {
+			if req.sent.Load() < maxCopies {
 				start()
 			}
 		case <-generation:
-			if generation = nil; reconnected() {
+			generation = nil
+			if reconnected() {
 				start()
 			}
 		case <-ctx.Done():
@@ -130,27 +148,27 @@ type latencyTracker struct {
 const (
 	// minHedgeDelay is the shortest time after which an answer counts as late.
 	minHedgeDelay = 200 * time.Millisecond
-	// silence is how long no request must have been answered before the store makes new
+	// maxSilence is how long no request must have been answered before the Client makes new
 	// connections. An election takes nearly as long.
-	silence = time.Second
+	maxSilence = time.Second
 	// maxExpected limits the wait for busy servers: after a longer one, a silent connection
 	// would be found too late for a short TTL.
 	maxExpected = time.Second
 )
 
-func (p *latencyTracker) observe(d time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.silent = 0
-	if mean, _ := p.rtt.Smoothed(); mean > 0 {
+func (lt *latencyTracker) observe(d time.Duration) {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.silent = 0
+	if mean, _ := lt.rtt.Smoothed(); mean > 0 {
 		d = min(d, 4*max(mean, minHedgeDelay)) // one frozen server must not change the mean much
 	}
-	p.rtt.Observe(d)
+	lt.rtt.Observe(d)
 }
 
 // expected returns the time within which an answer usually comes.
-func (p *latencyTracker) expected() time.Duration {
-	mean, deviation := p.rtt.Smoothed()
+func (lt *latencyTracker) expected() time.Duration {
+	mean, deviation := lt.rtt.Smoothed()
 	if mean == 0 {
 		return time.Second
 	}
@@ -160,26 +178,26 @@ func (p *latencyTracker) expected() time.Duration {
 
 // hedgeDelay returns after what time a missing answer is late. While no answers come the time
 // grows, so that copies do not overload busy servers.
-func (p *latencyTracker) hedgeDelay() time.Duration {
-	expected := p.expected()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return max(expected, min(expected<<min(p.silent, 4), 2*time.Second))
+func (lt *latencyTracker) hedgeDelay() time.Duration {
+	expected := lt.expected()
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	return max(expected, min(expected<<min(lt.silent, 4), 2*time.Second))
 }
 
 // observeTimeout records that an answer is late. It reports whether it is time for new connections:
-// the store owns them, no request has been answered for long enough, and the present ones
-// are not new.
-func (p *latencyTracker) observeTimeout(late time.Duration, ours bool) bool {
-	now, expected := driver.Now(), p.expected()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.silent++; p.silent == 1 {
-		p.since = now.Add(-late)
+// no request has been answered for long enough, and the present ones are not new.
+func (lt *latencyTracker) observeTimeout(late time.Duration) bool {
+	now, expected := driver.Now(), lt.expected()
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.silent++
+	if lt.silent == 1 {
+		lt.since = now.Add(-late)
 	}
-	if !ours || now.Sub(p.since) < max(2*expected, silence) || now.Sub(p.reconnected) < max(time.Second, 4*expected) {
+	if now.Sub(lt.since) < max(2*expected, maxSilence) || now.Sub(lt.reconnected) < max(time.Second, 4*expected) {
 		return false
 	}
-	p.reconnected = now
+	lt.reconnected = now
 	return true
 }

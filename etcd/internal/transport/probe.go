@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -28,20 +28,20 @@ type memberLister interface {
 }
 
 // listMembers needs no quorum. It returns errGRPCProxy if a proxy made up the list.
-func (st *store) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
-	list, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (list *clientv3.MemberListResponse, err error) {
+func (c *Client) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
+	list, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (list *clientv3.MemberListResponse, err error) {
 		defer func() {
 			if err == nil && list.Header != nil {
-				err = st.guard.checkHeader(list.Header)
+				err = c.guard.checkHeader(list.Header)
 			}
 		}()
-		if c, ok := any(st.client).(memberLister); ok {
-			return c.MemberList(ctx, clientv3.WithSerializable())
+		if lister, ok := any(c.client).(memberLister); ok {
+			return lister.MemberList(ctx, clientv3.WithSerializable())
 		}
-		if st.client.ActiveConnection() == nil { // as with an embedded server
-			return st.client.MemberList(ctx)
+		if c.client.ActiveConnection() == nil { // as with an embedded server
+			return c.client.MemberList(ctx)
 		}
-		res, err := clientv3.RetryClusterClient(st.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
+		res, err := clientv3.RetryClusterClient(c.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
 		return (*clientv3.MemberListResponse)(res), clientv3.ContextError(ctx, err)
 	})
 	if err == nil && list.Header == nil {
@@ -50,20 +50,20 @@ func (st *store) listMembers(ctx context.Context) (*clientv3.MemberListResponse,
 	return list, err
 }
 
-// probeMembers refuses grpc-proxy, and finds out whether the cluster survives the loss of a
-// member. It ignores other errors: locks do not need the member list.
-func (st *store) probeMembers(ctx context.Context) error {
-	if st.client.Cluster == nil {
-		return nil
+// Probe refuses grpc-proxy, and returns the faults that the cluster survives thanks to several
+// members. It ignores other errors: no request needs the member list.
+func (c *Client) Probe(ctx context.Context) (survives driver.Faults, err error) {
+	if c.client.Cluster == nil {
+		return 0, nil
 	}
-	list, err := st.listMembers(ctx)
+	list, err := c.listMembers(ctx)
 	if errors.Is(err, errGRPCProxy) {
-		return err
+		return 0, err
 	}
-	if err == nil && len(voters(list)) >= 3 && !st.reachesOneMember(list) {
-		st.survives = driver.FaultServer | driver.FaultPartition
+	if err == nil && len(voters(list)) >= 3 && !c.reachesOneMember(list) {
+		survives = driver.FaultServer | driver.FaultPartition
 	}
-	return nil
+	return survives, nil
 }
 
 func voters(list *clientv3.MemberListResponse) []*pb.Member {
@@ -72,8 +72,8 @@ func voters(list *clientv3.MemberListResponse) []*pb.Member {
 
 // reachesOneMember reports whether the only endpoint is the address of one member. Any other
 // may be a load balancer, or a name for several.
-func (st *store) reachesOneMember(list *clientv3.MemberListResponse) bool {
-	endpoints := st.endpoints()
+func (c *Client) reachesOneMember(list *clientv3.MemberListResponse) bool {
+	endpoints := c.endpoints()
 	if len(endpoints) != 1 {
 		return false
 	}
@@ -89,17 +89,17 @@ func (st *store) reachesOneMember(list *clientv3.MemberListResponse) bool {
 
 // ping fails as soon as a user's client can make no connection, with the cause. The client's own
 // calls would wait.
-func (st *store) ping(ctx context.Context) error {
-	conn := st.client.ActiveConnection()
+func (c *Client) ping(ctx context.Context) error {
+	conn := c.client.ActiveConnection()
 	if conn == nil || conn.GetState() == connectivity.Ready {
 		return nil
 	}
-	_, err := hedge(ctx, st, &hedgeState{probe: true}, func(ctx context.Context) (*pb.RangeResponse, error) {
-		res, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(st.prefix), Serializable: true})
+	_, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (*pb.RangeResponse, error) {
+		res, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(c.prefix), Serializable: true})
 		return res, clientv3.ContextError(ctx, err)
 	})
-	if refused(err) { // the key is outside the client's namespace
+	if IsRefused(err) { // the key is outside the client's namespace
 		return nil
 	}
-	return classifyError(err)
+	return ClassifyError(err)
 }

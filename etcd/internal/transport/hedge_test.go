@@ -1,4 +1,4 @@
-package etcd
+package transport
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
@@ -14,15 +16,15 @@ import (
 // hedgeAtOnce makes n requests at once, and returns how many were sent, with their copies.
 func hedgeAtOnce(t *testing.T, n int, delay func(number int64) time.Duration) int64 {
 	life, end := context.WithCancel(t.Context())
-	st := &store{life: life, hedging: make(chan struct{}, maxHedged)}
-	defer st.bg.Close()
+	c := &Client{life: life, hedging: make(chan struct{}, maxHedged)}
+	defer c.bg.Close()
 	defer end()
-	st.latency.observe(10 * time.Millisecond)
+	c.latency.observe(10 * time.Millisecond)
 	var sent atomic.Int64
 	var callers sync.WaitGroup
 	for range n {
 		callers.Go(func() {
-			if _, err := hedge(life, st, new(hedgeState), func(ctx context.Context) (bool, error) {
+			if _, err := hedge(life, c, new(Request), func(ctx context.Context) (bool, error) {
 				return backoff.Sleep(ctx, delay(sent.Add(1))), ctx.Err()
 			}); err != nil {
 				t.Error(err)
@@ -56,4 +58,35 @@ func TestHedge_FrozenMemberDelaysManyRequestsBriefly(t *testing.T) {
 			t.Errorf("the last answer took %v", took)
 		}
 	})
+}
+
+func TestRequest_FirstCopyEndsAfterTheCall(t *testing.T) {
+	for name, test := range map[string]struct {
+		err              error // of the first copy
+		inFlight, unread bool
+	}{
+		"carried out": {unread: true},
+		"refused":     {err: rpctypes.ErrLeaseNotFound},
+		"timed out":   {err: context.DeadlineExceeded, inFlight: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				c, req := &Client{life: t.Context(), hedging: make(chan struct{}, maxHedged)}, new(Request)
+				_, err := hedge(t.Context(), c, req, func(context.Context) (bool, error) {
+					if req.Copies() > 1 {
+						return true, nil
+					}
+					time.Sleep(RequestTimeout)
+					return true, test.err
+				})
+				if err != nil || req.Copies() != 2 || !req.InFlight() || req.Unread() {
+					t.Errorf("after the call: %v, %d copies, in flight %t, unread %t", err, req.Copies(), req.InFlight(), req.Unread())
+				}
+				c.bg.Close()
+				if req.InFlight() != test.inFlight || req.Unread() != test.unread {
+					t.Errorf("in the end: in flight %t, unread %t", req.InFlight(), req.Unread())
+				}
+			})
+		})
+	}
 }

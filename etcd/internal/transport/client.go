@@ -1,0 +1,150 @@
+// Package transport carries the etcd store's requests to one cluster. It knows keys, leases and
+// watches, but nothing of locks. Its rules:
+//
+//  1. A [Client] reads and writes keys only in the cluster that it has pinned (identity.go). [Dial]
+//     verifies each connection before it uses it. [Wrap] cannot choose the connection, so it makes
+//     each transaction conditional on the cluster's marker key.
+//  2. A request whose answer is late is sent again (hedge.go). So it may be carried out several
+//     times, also after the call has returned, and the caller must make that harmless. A [Request]
+//     tells whether it can still happen.
+//  3. A request that failed may have been carried out, unless [IsRefused] says otherwise.
+//  4. No lease is renewed unless the caller asks. A [KeepAlive] says when it was sent and in which
+//     raft term it was answered, and the caller decides what that proves.
+//  5. A watch may miss events, so the caller must also read from time to time.
+//  6. Requests and connections of [Dial] share their logins, which are costly for the servers.
+//
+// The caller passes errors through [ClassifyError] before a user sees them.
+package transport
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
+	"github.com/interlock-go/lock/internal/storekit/taskgroup"
+)
+
+// Client sends requests to the pinned cluster. It is safe for concurrent use.
+type Client struct {
+	client      *clientv3.Client
+	leaseClient pb.LeaseClient  // for calls that client does not offer; nil for an in-process client
+	connector   *connector      // nil for a user's client
+	guard       *guard          // nil unless it is a user's client
+	pin         *clusterpin.Pin // of connector or guard
+	prefix      string
+
+	term       atomic.Uint64
+	latency    latencyTracker
+	hedging    chan struct{} // a semaphore: see maxHedged
+	keepAlives keepAliveSender
+	watches    watches
+
+	life context.Context // ends with Close
+	end  context.CancelFunc
+	bg   taskgroup.Group
+}
+
+// Dial connects to the cluster of most endpoints. Of config it uses the endpoints, TLS and the
+// login. It writes the marker key under prefix, unless ctx is from [checkup.ReadOnly].
+func Dial(ctx context.Context, config clientv3.Config, prefix string) (*Client, error) {
+	connector := newConnector(config, markerKey(prefix))
+	connector.readOnly = checkup.IsReadOnly(ctx)
+	var client *clientv3.Client
+	err := connector.open(ctx)
+	if err == nil {
+		client, err = connector.newClient()
+	}
+	if err != nil {
+		connector.close()
+		return nil, ClassifyError(err)
+	}
+	c := newClient(client, prefix)
+	c.connector, c.pin = connector, &connector.pin
+	return c, nil
+}
+
+// Wrap is like [Dial] for a user's client, which it never closes.
+func Wrap(ctx context.Context, client *clientv3.Client, prefix string) (*Client, error) {
+	c := newClient(client, prefix)
+	c.guard = &guard{client: client, markerKey: markerKey(prefix)}
+	c.pin = &c.guard.pin
+	err := c.ping(ctx)
+	if err == nil {
+		err = c.chooseCluster(ctx)
+	}
+	if err != nil {
+		c.end() // Close would wait for requests, which a user's interceptor can block
+		return nil, err
+	}
+	return c, nil
+}
+
+func newClient(client *clientv3.Client, prefix string) *Client {
+	c := &Client{client: client, prefix: prefix, hedging: make(chan struct{}, maxHedged)}
+	if conn := client.ActiveConnection(); conn != nil {
+		c.leaseClient = pb.NewLeaseClient(conn)
+	}
+	c.watches.backoff = backoff.Exponential{Min: 500 * time.Millisecond, Max: 8 * time.Second}
+	c.life, c.end = context.WithCancel(context.Background())
+	return c
+}
+
+// Close cancels all requests and streams, and waits for them. It revokes no lease.
+func (c *Client) Close() error {
+	c.end()
+	c.bg.Close()
+	if c.connector == nil {
+		return nil
+	}
+	defer c.connector.close()
+	return c.client.Close()
+}
+
+// Term returns the raft term of the last answer to Commit, Grant or KeepAlive.
+func (c *Client) Term() uint64 { return c.term.Load() }
+
+// Txn is a transaction.
+type Txn struct {
+	If         []clientv3.Cmp
+	Then, Else []clientv3.Op
+}
+
+// Commit carries out a transaction, and counts its copies in req.
+func (c *Client) Commit(ctx context.Context, req *Request, t Txn) (*clientv3.TxnResponse, error) {
+	res, err := hedge(ctx, c, req, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		return c.commitOnce(clientv3.WithRequireLeader(ctx), t) // a member that is cut off then says so at once
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.term.Store(res.Header.RaftTerm)
+	return res, nil
+}
+
+// checkRead makes a linearizable read under the prefix.
+func (c *Client) checkRead(ctx context.Context) error {
+	_, err := c.Commit(ctx, new(Request), Txn{Then: []clientv3.Op{clientv3.OpGet(c.prefix, clientv3.WithCountOnly())}})
+	return ClassifyError(err)
+}
+
+// Get is the etcd client's Get, but does not wait for a frozen member.
+func (c *Client) Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	return hedge(ctx, c, new(Request), func(ctx context.Context) (*clientv3.GetResponse, error) {
+		if c.guard == nil {
+			return c.client.Get(ctx, key, opts...)
+		}
+		res, err := c.commitOnce(ctx, Txn{Then: []clientv3.Op{clientv3.OpGet(key, opts...)}})
+		if err != nil {
+			return nil, err
+		}
+		read := res.Responses[0].GetResponseRange()
+		read.Header = res.Header
+		return (*clientv3.GetResponse)(read), nil
+	})
+}
