@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -62,5 +63,47 @@ func TestAcquire_LongWaitGrantsFullTTL(t *testing.T) {
 	must(t, waiter.Take(t.Context()))
 	if age := released.Sub(waiter.From); age > 0 {
 		t.Errorf("the grant counts from %v before the release", age)
+	}
+}
+
+func TestHandleAcquire_Phases(t *testing.T) {
+	const lockID, waitID, ownRev = 1, 2, 5
+	key := func(rev, lease int64) []*mvccpb.KeyValue {
+		return []*mvccpb.KeyValue{{Key: fmt.Appendf(nil, "n~%026d", rev), CreateRevision: rev, ModRevision: rev, Lease: lease}}
+	}
+	rival, waiting, holding := key(3, 9), key(ownRev, waitID), key(ownRev, lockID)
+	for name, test := range map[string]struct {
+		from, to          claimPhase
+		others            int
+		own, before       []*mvccpb.KeyValue
+		queue, cut, again bool
+		state             driver.State
+	}{
+		"a try meets a holder":            {from: claimNew, before: rival, to: claimNew, state: driver.Held},
+		"a waiter meets a holder":         {from: claimNew, queue: true, before: rival, to: claimJoining, again: true},
+		"a try meets foreign keys":        {from: claimNew, to: claimJoining, again: true},
+		"it gets a place":                 {from: claimJoining, own: waiting, before: rival, to: claimQueued, state: driver.Queued},
+		"nobody is before it":             {from: claimQueued, own: waiting, to: claimEligible, again: true, state: driver.Queued},
+		"foreign keys hide the queue":     {from: claimQueued, own: waiting, cut: true, to: claimQueued, again: true, state: driver.Queued},
+		"its place is deleted":            {from: claimEligible, to: claimNew, again: true},
+		"a late copy gave it a new place": {from: claimEligible, own: key(7, waitID), before: key(6, 9), to: claimQueued, state: driver.Queued},
+		"a copy took the lock":            {from: claimNew, own: holding, to: claimHeld, state: driver.Granted},
+		"a copy took a slot":              {from: claimNew, others: 2, own: holding, to: claimEligible, again: true},
+		"Take is repeated":                {from: claimHeld, own: holding, to: claimHeld, state: driver.Granted},
+	} {
+		cs := &claimState{phase: test.from, others: test.others, lock: &lease{id: lockID}}
+		if test.from >= claimQueued {
+			cs.rev = ownRev
+		}
+		answer := new(pb.TxnResponse)
+		for _, kvs := range [][]*mvccpb.KeyValue{test.own, nil, nil, test.before, test.before} {
+			read := &pb.RangeResponse{Kvs: kvs, More: test.cut}
+			answer.Responses = append(answer.Responses, &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: read}})
+		}
+		c := &driver.Claim{Queue: test.queue}
+		again := cs.handleAcquire(t.Context(), new(store), c, result{parts: []*pb.TxnResponse{answer}}, 0)
+		if cs.phase != test.to || again != test.again || c.State != test.state || (cs.rev != 0) != (cs.phase >= claimQueued) {
+			t.Errorf("%s: phase %d, revision %d, again %t, state %d; want %+v", name, cs.phase, cs.rev, again, c.State, test)
+		}
 	}
 }

@@ -201,7 +201,7 @@ func TestDetach_OneServer(t *testing.T) {
 		take(t, st, "keeps the lease alive")
 		c := take(t, st, "late")
 		p, unanswered := c.Data.(*claimState), unansweredRequest(t, e.Addrs())
-		late := (&claimState{queue: p.queue, key: p.key, lock: p.lock}).acquireTxn(st, unanswered, false)
+		late := (&claimState{queue: p.queue, key: p.key, lock: p.lock}).acquireTxn(st, &c.Claim, unanswered)
 		p.late = append(p.late, unanswered)
 		must(t, c.Take(ctx))
 		must(t, resume(t, other, detach(t, st, c, time.Hour), longTTL).Free(ctx))

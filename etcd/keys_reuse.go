@@ -11,6 +11,15 @@ const (
 	maxCachedKeys  = 32
 )
 
+// keyReuse says whether a later claim may get a claim's key. Only keyReusable ever changes.
+type keyReuse uint8
+
+const (
+	keySingleUse keyReuse = iota
+	keyReusable           // every request that named the key was answered
+	keyRecycled           // it may belong to a later claim, so Do sends nothing more for this one
+)
+
 // keyCache lets the claims of a frequently used name reuse keys. A deleted key stays in the
 // servers' index until they compact, and each request for its name has to skip it.
 type keyCache struct {
@@ -24,7 +33,7 @@ type cachedKeys struct {
 }
 
 // get returns the end of the key for the claim id, and whether it may be passed to put.
-func (k *keyCache) get(queue, id string) (keyID string, reusable bool) {
+func (k *keyCache) get(queue, id string) (keyID string, reuse keyReuse) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	q := k.queues[queue]
@@ -45,7 +54,10 @@ func (k *keyCache) get(queue, id string) (keyID string, reusable bool) {
 		id, q.ids = q.ids[last], q.ids[:last]
 	}
 	q.uses = min(q.uses+1, reuseAfter)
-	return id, q.uses == reuseAfter
+	if q.uses < reuseAfter {
+		return id, keySingleUse
+	}
+	return id, keyReusable
 }
 
 // put offers a key to later claims. It must not exist, and no request that could create it,

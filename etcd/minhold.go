@@ -22,7 +22,7 @@ import (
 // changed it, releaseWithMinHold frees the claim.
 func (st *store) releaseWithMinHold(ctx context.Context, c *driver.Claim) {
 	p, until := c.Data.(*claimState), time.Now().Add(c.Keep)
-	p.reusable = false
+	p.reuse = keySingleUse
 	for range 3 {
 		keys, term, err := st.readKeys(ctx, c)
 		if err != nil {

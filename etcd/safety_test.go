@@ -209,7 +209,7 @@ func TestLateTakeAfterFree(t *testing.T) {
 			p.beginWait(l)
 		}
 		unanswered := unansweredRequest(t, e.Addrs())
-		late := p.acquireTxn(st, unanswered, false)
+		late := p.acquireTxn(st, &claim.Claim, unanswered)
 		p.rev = 1 // a copy of the request got the lock, and somebody deleted the key
 		if err := claim.Free(t.Context()); !errors.Is(err, driver.ErrTaken) {
 			t.Fatalf("a claim that has nothing any more: %v", err)

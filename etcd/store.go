@@ -147,7 +147,7 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 			case c.Op == driver.Take && hasEnded(c):
 				ended = append(ended, c)
 			case c.Op == driver.Take && !st.prepareAcquire(ctx, c):
-			case c.Data == nil || c.Data.(*claimState).recycled:
+			case c.Data == nil || c.Data.(*claimState).reuse == keyRecycled:
 				c.State = driver.Gone
 			case c.Op == driver.Free && c.Keep > 0:
 				wg.Go(func() { st.releaseWithMinHold(ctx, c) })

@@ -76,16 +76,16 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 	sent := new(transport.Request)
 	parts := make([]part, len(claims))
 	for i, c := range claims {
-		if p := c.Data.(*claimState); c.Op == driver.Take {
-			parts[i] = p.acquireTxn(st, sent, c.Queue)
+		if cs := c.Data.(*claimState); c.Op == driver.Take {
+			parts[i] = cs.acquireTxn(st, c, sent)
 		} else {
-			parts[i] = p.releaseTxn()
+			parts[i] = cs.releaseTxn()
 		}
 	}
 	res, err := st.txn(ctx, sent, parts...)
 	if err != nil || res.copies > 1 {
 		for _, c := range claims {
-			c.Data.(*claimState).reusable = false
+			c.Data.(*claimState).reuse = keySingleUse
 		}
 	}
 	gone := errors.Is(err, rpctypes.ErrLeaseNotFound)
@@ -99,16 +99,16 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 		}
 	}
 	for i, c := range claims {
-		p := c.Data.(*claimState)
+		cs := c.Data.(*claimState)
 		switch {
 		case gone:
-			p.leaseNotFound()
+			cs.leaseNotFound()
 			again = append(again, c)
 		case err != nil:
-			p.handleError(c, transport.ClassifyError(err))
+			cs.handleError(c, transport.ClassifyError(err))
 		case c.Op == driver.Free:
-			p.handleRelease(c, res, i)
-		case p.handleAcquire(ctx, st, c, res, i):
+			cs.handleRelease(c, res, i)
+		case cs.handleAcquire(ctx, st, c, res, i):
 			again = append(again, c)
 		}
 	}
@@ -120,8 +120,8 @@ func neededLeases(c *driver.Claim) any {
 	if c.Op == driver.Free {
 		return [2]*lease{}
 	}
-	p := c.Data.(*claimState)
-	return [2]*lease{p.lock, p.wait}
+	cs := c.Data.(*claimState)
+	return [2]*lease{cs.lock, cs.wait}
 }
 
 // exchangeSeparately carries out claims that were refused together, in a transaction for each cause that

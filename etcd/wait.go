@@ -23,8 +23,8 @@ const (
 // Wait implements [driver.Waiter]. It watches the key before the claim's.
 func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 	var wake <-chan struct{}
-	if p := c.Data.(*claimState); p.watchPredecessor(st) {
-		wake = p.watch.Wake()
+	if cs := c.Data.(*claimState); cs.watchPredecessor(st) {
+		wake = cs.watch.Wake()
 	}
 	select {
 	case <-wake:
@@ -34,31 +34,31 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 
 // beginWait prepares the claim for a wait. Its key is attached to l, which ends soon, and the
 // lock's lease is kept alive until the claim's turn comes.
-func (p *claimState) beginWait(l *lease) {
-	p.wait, p.waits = l, true
-	p.lock.waiting.Add(1)
-	p.wait.waiting.Add(1)
+func (cs *claimState) beginWait(l *lease) {
+	cs.wait, cs.keptAlive = l, true
+	cs.lock.waiting.Add(1)
+	cs.wait.waiting.Add(1)
 }
 
 // endWait ends the watch and the keep-alives of a wait.
-func (p *claimState) endWait() {
-	p.watch.Close()
-	p.watch = nil
-	if p.waits {
-		p.waits = false
-		p.lock.waiting.Add(-1)
-		p.wait.waiting.Add(-1)
+func (cs *claimState) endWait() {
+	cs.watch.Close()
+	cs.watch = nil
+	if cs.keptAlive {
+		cs.keptAlive = false
+		cs.lock.waiting.Add(-1)
+		cs.wait.waiting.Add(-1)
 	}
 }
 
 // watchPredecessor watches the key ahead. It returns false if there can be no watch at the moment.
-func (p *claimState) watchPredecessor(st *store) bool {
-	keys := transport.Range{Key: p.ahead}
-	if p.ahead == p.queue {
-		keys.End = queueEnd(p.queue)
+func (cs *claimState) watchPredecessor(st *store) bool {
+	keys := transport.Range{Key: cs.ahead}
+	if cs.ahead == cs.queue {
+		keys.End = queueEnd(cs.queue)
 	}
-	if !p.watch.Reuse(keys) {
-		p.watch = st.client.WatchDelete(keys, p.seen)
+	if !cs.watch.Reuse(keys) {
+		cs.watch = st.client.WatchDelete(keys, cs.seen)
 	}
-	return p.watch != nil
+	return cs.watch != nil
 }
