@@ -1,7 +1,7 @@
 // Package transport carries the etcd store's requests to one cluster. It knows keys, leases and
 // watches, but nothing of locks. Its rules:
 //
-//  1. A [Client] reads and writes keys only in the cluster that it has pinned (identity.go). [Dial]
+//  1. Commit and Get change and return only keys of the pinned cluster (identity.go). [Dial]
 //     verifies each connection before it uses it. [Wrap] cannot choose the connection, so it makes
 //     each transaction conditional on the cluster's marker key.
 //  2. A request whose answer is late is sent again (hedge.go). So it may be carried out several
