@@ -167,19 +167,13 @@ func (s *session) writeBatch(claims []*driver.Claim, full error) bool {
 			}
 		}
 	}
-	releases := 0
 	for _, c := range claims { // an earlier Free may have unlocked it, and another claim may have the number now
 		if cs := c.Data.(*claimState); c.Op == driver.Free && c.Keep == 0 && cs.phase == claimHeld {
 			cs.planRelease()
 			states = append(states, cs)
-			releases++
 		}
 	}
 	s.writeLocks(states)
-	if s.shouldRecheckQuota(releases + len(tried)) {
-		s.out.checksQuota = true
-		s.write(lockQuotaAfter, strconv.Itoa(len(s.locks)+releases))
-	}
 	if len(tried) > 0 {
 		s.write(holdersIfRefused, array(tried...))
 	}
@@ -190,7 +184,7 @@ func (s *session) writeBatch(claims []*driver.Claim, full error) bool {
 // unlocking comes first. s.mu is held.
 func (s *session) writeLocks(states []*claimState) {
 	slices.SortStableFunc(states, func(a, b *claimState) int { return int(a.op) - int(b.op) })
-	s.out.claims, s.out.checksQuota = states, false
+	s.out.claims = states
 	for len(states) > 0 {
 		do, n := states[0].op, 1
 		for n < len(states) && states[n].op == do {
@@ -230,9 +224,6 @@ func (x *exchange) addEach(states []*claimState, number func(*claimState) int64)
 // applyResults handles the answer to statements that lock or unlock.
 func (s *session) applyResults(x *exchange) {
 	want, err := len(x.claims), classifyError(x.err)
-	if x.checksQuota {
-		want++
-	}
 	var table lockTable
 	switch {
 	case err != nil:
@@ -263,9 +254,6 @@ func (s *session) applyResults(x *exchange) {
 		} else if cs.abandoned {
 			abandoned = append(abandoned, cs)
 		}
-	}
-	if err == nil && x.checksQuota {
-		s.confirmQuota(x.rows[want-1])
 	}
 	s.mu.Unlock()
 	clear(x.claims)

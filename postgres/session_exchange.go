@@ -26,8 +26,7 @@ type exchange struct {
 	text    []byte   // of the parameters
 	bind    pgproto3.Bind
 
-	claims      []*claimState // the locks that it takes or frees, in the order of the rows
-	checksQuota bool          // the row of lockQuotaAfter follows theirs
+	claims []*claimState // the locks that it takes or frees, in the order of the rows
 
 	size  int // how much of maxPipelined it uses
 	sent  driver.Instant

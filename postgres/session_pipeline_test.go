@@ -239,27 +239,3 @@ func TestPipeline_SameNames(t *testing.T) {
 		waitsFor(t, admin, fmt.Sprint(n), 0)
 	}
 }
-
-func TestRelease_RechecksQuota(t *testing.T) {
-	t.Parallel()
-	st := storeOn(t, databaseFor(t).URL(), Options{})
-	claims := make([]*driver.Claim, 64)
-	for i := range claims {
-		claims[i] = &longClaim(st, fmt.Sprint(i)).Claim
-	}
-	st.Do(t.Context(), claims)
-	s := claims[0].Data.(*claimState).s
-	s.mu.Lock()
-	s.quotaChecked = s.quotaChecked.Add(-quotaMaxAge)
-	s.mu.Unlock()
-	for _, c := range claims {
-		c.Op = driver.Free
-	}
-	before := driver.Now()
-	st.Do(t.Context(), claims)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.locks) > 0 || s.quota < len(claims) || s.quotaChecked.Sub(before) < 0 {
-		t.Errorf("%d locks and a quota of %d, checked %v after the release began", len(s.locks), s.quota, s.quotaChecked.Sub(before))
-	}
-}

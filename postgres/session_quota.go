@@ -42,15 +42,3 @@ func (s *session) reserveQuota(ctx context.Context, n int) error {
 	s.mu.Unlock()
 	return nil
 }
-
-// shouldRecheckQuota reports whether a batch that may give back n entries should check the lock table.
-// Its callers may be back at once, and would otherwise spend a round trip on that. s.mu is held.
-func (s *session) shouldRecheckQuota(n int) bool {
-	return n > 1 && s.quota+n > s.maxQuota && !s.quotaChecked.IsZero() && !isRecent(s.quotaChecked, quotaMaxAge/2)
-}
-
-// confirmQuota takes the answer to such a check. s.mu is held.
-func (s *session) confirmQuota(left string) {
-	more, _ := strconv.Atoi(left)
-	s.quota, s.quotaChecked = min(s.quota, more), driver.Now()
-}

@@ -82,9 +82,6 @@ var (
 	// use at most half.
 	lockQuota = &statement{"il_room", `SELECT least(one / 4 + $1::int, one * sessions / 2 - ` + locksInTable + `)::text
 		FROM (SELECT current_setting('max_locks_per_transaction')::int AS one, current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int AS sessions) c`}
-
-	// lockQuotaAfter is lockQuota as a part of a batch, which must check the session.
-	lockQuotaAfter = &statement{"il_room_after", strings.Replace(lockQuota.sql, "$1", "$2", 1) + sessionGuard}
 )
 
 const (
