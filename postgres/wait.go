@@ -148,13 +148,15 @@ func (w *waiter) run() {
 	if w.awaitLocalHolder(seen) && w.tryOnce() {
 		return
 	}
-	for pollFirst := false; ; pollFirst = true {
-		s := w.pollUntilSession(seen, pollFirst)
+	p := poller{waiter: w, seen: seen, hurry: true}
+	for {
+		s := p.pollUntilSession()
 		if s == nil {
 			return
 		}
 		a := attempt{waiter: w, s: s, seen: seen}
 		a.run()
+		p = poller{waiter: w, seen: seen, yields: true}
 	}
 }
 

@@ -37,49 +37,80 @@ type poller struct {
 	looked  driver.Instant // when it last saw the holder
 	blocked driver.Instant // since when it has always seen others block
 	hurry   bool           // the next try is due at once
+	yields  bool           // it has just given up a session, and leaves them to others for one round
 }
 
 // pollUntilSession returns a session for the waiter alone, and polls while there is none. It
-// returns nil if the wait is over or the claims should try to take the lock. With pollFirst
-// it leaves the sessions to others until it has polled once.
-func (w *waiter) pollUntilSession(seen *holderHistory, pollFirst bool) *session {
-	p := poller{waiter: w, seen: seen, hurry: !pollFirst}
-	var r *round
-	var try *driver.Claim
-	defer func() {
-		if r != nil && !r.leave(w) && try != nil {
-			<-r.done
-			w.st.free(try)
+// returns nil if the wait is over or the claims should try to take the lock.
+func (p *poller) pollUntilSession() *session {
+	defer p.leavePlace()
+	for !p.isOver() {
+		s, dialing := p.askForSession()
+		if s != nil {
+			return s
 		}
-		p.leavePlace()
-	}()
-	for !w.isOver() {
-		var dialing <-chan struct{}
-		if p.place == nil && try == nil && !pollFirst {
-			var s *session
-			if s, dialing = w.st.pool.dedicate(w.ttl, w.st.waiters.count() == 1); s != nil {
-				return s
-			}
+		var try *driver.Claim
+		if dialing == nil {
+			try = p.nextTry()
 		}
-		if r == nil {
-			if dialing == nil {
-				try = p.nextTry()
-			}
-			r = w.joinRound(p.pause(), try, try == nil || !isRecent(p.looked, maxPause))
+		var over bool
+		if try != nil {
+			over = p.tryInRound(try)
+		} else {
+			s, over = p.lookInRound(dialing)
 		}
-		select {
-		case <-r.done:
-			last, tried := r, try
-			r, try, pollFirst, p.hurry = nil, nil, false, false
-			if p.handle(last, tried) {
-				return nil
-			}
-		case <-dialing:
-		case <-w.vacated:
-		case <-w.done:
+		if over {
+			return s
 		}
 	}
 	return nil
+}
+
+// askForSession is [sessionPool.dedicate], unless the waiter yields or would lose its place.
+func (p *poller) askForSession() (s *session, dialing <-chan struct{}) {
+	if p.place != nil || p.yields {
+		return nil, nil
+	}
+	return p.st.pool.dedicate(p.ttl, p.st.waiters.count() == 1)
+}
+
+// tryInRound sends try with the next round, and reports whether polling is over.
+func (p *poller) tryInRound(try *driver.Claim) (over bool) {
+	r := p.joinRound(try)
+	for !p.isOver() {
+		select {
+		case <-r.done:
+			return p.handle(r, try)
+		case <-p.vacated:
+		case <-p.done:
+		}
+	}
+	if !r.leave(p.waiter) { // the try may get its lock
+		<-r.done
+		p.st.free(try)
+	}
+	return true
+}
+
+// lookInRound looks at the holder with the next round, and reports whether polling is over. It
+// has nothing at the server, so it leaves the round as soon as it gets a session.
+func (p *poller) lookInRound(dialing <-chan struct{}) (s *session, over bool) {
+	r := p.joinRound(nil)
+	defer r.leave(p.waiter)
+	for s == nil {
+		select {
+		case <-r.done:
+			return nil, p.handle(r, nil)
+		case <-dialing:
+		case <-p.vacated:
+		case <-p.done:
+		}
+		if p.isOver() {
+			break
+		}
+		s, dialing = p.askForSession()
+	}
+	return s, true
 }
 
 // nextTry returns a claim for the next step, or nil if the waiter should only look at the holder.
@@ -119,6 +150,7 @@ func (p *poller) pause() time.Duration {
 // handle acts on the result of a round, and reports whether the wait is over. After an error,
 // the claims' own try reports it.
 func (p *poller) handle(r *round, try *driver.Claim) bool {
+	p.hurry, p.yields = false, false
 	granted := try != nil && try.State == driver.Granted
 	switch {
 	case r.err != nil, try != nil && try.Err != nil:

@@ -48,17 +48,19 @@ func (st *store) free(c *driver.Claim) {
 	}
 }
 
-func (w *waiter) joinRound(pause time.Duration, try *driver.Claim, look bool) *round {
-	ws, key := &w.st.waiters, roundKey{w.ttl, pause}
+// joinRound adds the waiter to the next round. Without a try it only looks at the holder.
+func (p *poller) joinRound(try *driver.Claim) *round {
+	ws, key := &p.st.waiters, roundKey{p.ttl, p.pause()}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	r := ws.rounds[key]
 	if r == nil {
 		r = &round{members: make(map[*waiter]*driver.Claim), done: make(chan struct{})}
 		ws.rounds[key] = r
-		w.st.bg.Go(func() { r.run(w.st, key) })
+		p.st.bg.Go(func() { r.run(p.st, key) })
 	}
-	r.members[w], r.looked = try, r.looked || look
+	r.members[p.waiter] = try
+	r.looked = r.looked || try == nil || !isRecent(p.looked, maxPause)
 	return r
 }
 
