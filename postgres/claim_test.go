@@ -291,7 +291,7 @@ func TestTimeOutRacesGrant(t *testing.T) {
 		if a.answer != "" {
 			late++
 		}
-		a.cleanUp(err != nil)
+		a.cleanUp(err)
 		a.end()
 		seat.leave()
 		must(t, <-freed)
@@ -304,8 +304,8 @@ func TestTimeOutRacesGrant(t *testing.T) {
 	t.Logf("%d of 400 had the lock", late)
 }
 
-// Statements use the session's memory. So the store allocates only one hold for each
-// lock; all other allocations are the engine's.
+// Statements use the session's memory. So the store allocates only a claimState, and a channel for
+// each wait for readLoop. The rest is the engine's, much of it for the Done of a call's context.
 func TestAllocations(t *testing.T) {
 	l := lockerOn(t, databaseFor(t).URL(), Options{})
 	ctx, cancel := context.WithCancel(expect.Context(t))
@@ -315,7 +315,7 @@ func TestAllocations(t *testing.T) {
 		must(t, err)
 		must(t, h.Release(ctx))
 	})
-	if got > 12 {
+	if got > 28 {
 		t.Errorf("Acquire and Release allocate %.0f times", got)
 	}
 }

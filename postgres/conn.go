@@ -43,15 +43,16 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 	if st.opened {
 		st.pool.measureRoom(ctx, s.pg, s.pooled)
 	}
-	hijacked, err := s.pg.Hijack() // pgconn closes a connection whose statement is interrupted
+	hijacked, err := s.pg.Hijack() // session_reader.go says why
 	if err != nil {
 		_ = s.conn.Close()
 		return nil, classifyError(err)
 	}
-	s.front, s.writer, s.out = hijacked.Frontend, hijacked.Conn, s.newExchange()
+	_ = s.conn.SetDeadline(time.Time{})
+	s.writer, s.out = hijacked.Conn, s.newExchange()
 	stopUnlessOn(s.server, older)
 	st.observeServer(s.server, s.timeline)
-	s.conn.takeOver(s.onAsyncMessage)
+	go s.readLoop(hijacked.Frontend)
 	go s.keepAliveLoop()
 	return s.session, nil
 }

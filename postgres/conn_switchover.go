@@ -108,7 +108,7 @@ func (st *store) stopIfMoved(sessions []*session) {
 	for ticks := time.Tick(dialer.LeaveAfter / 20); len(sessions) > 0; {
 		for _, s := range sessions {
 			if dialer.Moved(s.conn.Conn) {
-				s.stop(errMoved, false)
+				s.stop(errMoved)
 			}
 		}
 		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s.err() != nil || !dialer.Absent(s.conn.Conn) })
@@ -135,7 +135,7 @@ func primaryID(ctx context.Context, c *pgconn.PgConn) (string, error) {
 func stopUnlessOn(server string, sessions []*session) {
 	for _, s := range sessions {
 		if s.server != server {
-			s.stop(errMoved, false)
+			s.stop(errMoved)
 		}
 	}
 }

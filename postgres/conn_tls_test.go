@@ -54,11 +54,6 @@ func TestTLS(t *testing.T) {
 	st := storeOn(t, strings.Replace(s.URL(), "sslmode=disable", "sslmode=require", 1), Options{})
 	holder := expect.Take(t, st, "n")
 	on := holder.Data.(*claimState).s
-	within(t, 15*time.Second, "the watcher reads the idle connection", func() bool {
-		on.conn.mu.Lock()
-		defer on.conn.mu.Unlock()
-		return on.conn.watched
-	})
 	must(t, holder.Renew(t.Context()))
 	for range 5 {
 		w := expect.NewClaim(st, "n")

@@ -21,7 +21,7 @@ func TestRelease_BrokenSessionIsConfirmedOnlyOnceItsLockIsFree(t *testing.T) {
 	must(t, err)
 	finishExit := proxy.Overtake()
 	defer finishExit()
-	s.stop(errTimeout, false)
+	s.stop(errTimeout)
 	select {
 	case <-s.terminated:
 		if pids, err := locked(t.Context(), poolOf(t, db.URL()), "n"); err != nil || len(pids) > 0 {

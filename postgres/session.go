@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgproto3"
-
 	"github.com/interlock-go/lock/driver"
 )
 
@@ -54,14 +52,13 @@ type session struct {
 	mark        string // the server's session is recognized by it: see markSetting
 	livenessKey int64  // others see by it that the session exists: it holds the advisory lock of these two 31-bit numbers
 	conn        *conn
-	front       *pgproto3.Frontend // the first exchange of the pipeline reads from it
-	done        chan struct{}      // closed in sessionEnded
-	terminated  chan struct{}      // closed in sessionFreed, or when Close stops waiting for that
+	done        chan struct{} // closed in sessionEnded
+	terminated  chan struct{} // closed in sessionFreed, or when Close stops waiting for that
 
 	// These belong to the sender: see session_pipeline.go.
 	sender   chan struct{}   // a semaphore
 	out      *exchange       // the one that it writes
-	prepared map[string]bool // statements that the server knows; the reader adds to it, while no sender can follow
+	prepared map[string]bool // statements that the server knows; readLoop adds to it, while no sender can follow
 
 	// A probe has no sender, so a mutex keeps the pipeline and the socket in the same order.
 	writeMu sync.Mutex // is locked before mu
@@ -70,9 +67,10 @@ type session struct {
 	// Only the functions in brackets change these.
 	mu           sync.Mutex
 	changed      signal                // wakes waitUntil
-	state        sessionState          // (advance)
-	cause        error                 // why it ended; nil until then (stop)
-	pipeline     []*exchange           // those without an answer, in order (flush, finish)
+	state        sessionState          // (advanceLocked)
+	cause        error                 // why it ended; nil until then (stopAs)
+	pipeline     []*exchange           // those without an answer, in order (send, probeIfOverdue, finish)
+	answered     uint64                // how many exchanges have left the pipeline (finish)
 	confirmed    driver.Instant        // when the last answered statement with a sessionGuard was sent (finish)
 	locks        map[int64]*claimState // the claims that are at the server, by number; readers of one lock are a chain (setPhase)
 	blocked      []*claimState         // the claims in claimBlocked, in order (setPhase)
@@ -81,17 +79,17 @@ type session struct {
 	quotaChecked driver.Instant        // when it last checked that (session_quota.go)
 }
 
-// advance moves the session to a state, unless it is beyond that. s.mu is held.
-func (s *session) advance(to sessionState) {
+// advanceLocked moves the session to a state, unless it is beyond that.
+func (s *session) advanceLocked(to sessionState) {
 	s.state = max(s.state, to)
 	s.changed.notify()
 }
 
-// setState is advance for a caller without s.mu.
+// setState is advanceLocked for a caller without s.mu.
 func (s *session) setState(to sessionState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.advance(to)
+	s.advanceLocked(to)
 }
 
 func (s *session) isOpen() bool {
@@ -125,7 +123,7 @@ func (s *session) await(ctx context.Context, ready func() bool) error {
 	began, isReady := driver.Now(), false
 	err := s.waitUntil(ctx, func() bool {
 		isReady = ready()
-		return isReady || s.silent() && !isRecent(began, s.tick())
+		return isReady || s.isSilentLocked() && !isRecent(began, s.tick())
 	})
 	if err == nil && !isReady {
 		return fmt.Errorf("%w: %w", driver.ErrUnavailable, errTimeout)
@@ -146,20 +144,31 @@ func (s *session) age() time.Duration {
 	return driver.Now().Sub(s.confirmed)
 }
 
-// stop ends the session, once: it closes the connection, and reports the locks as lost.
-// locksFreed is set if the server has already freed the locks.
-func (s *session) stop(cause error, locksFreed bool) {
+// ending says how a session's connection ends.
+type ending uint8
+
+const (
+	endAbruptly   ending = iota // it is closed, and the server may not notice
+	endCleanly                  // the server is told first, which only the sender of an idle session may do
+	endedByServer               // the server has already freed the locks
+)
+
+// stop ends the session without a word to the server.
+func (s *session) stop(cause error) { s.stopAs(endAbruptly, cause) }
+
+// stopAs ends the session, once: it reports the locks as lost, and closes the connection.
+func (s *session) stopAs(how ending, cause error) {
 	s.mu.Lock()
 	if s.cause != nil {
 		s.mu.Unlock()
 		return
 	}
 	s.cause = cause
-	s.advance(sessionEnded)
+	s.advanceLocked(sessionEnded)
 	keys := slices.Collect(maps.Keys(s.locks))
-	locksFreed = locksFreed || len(keys) == 0
+	locksFreed := how == endedByServer || len(keys) == 0
 	if locksFreed {
-		s.advance(sessionFreed)
+		s.advanceLocked(sessionFreed)
 	}
 	var lost, abandoned []*claimState
 	for _, cs := range s.locks {
@@ -178,6 +187,9 @@ func (s *session) stop(cause error, locksFreed bool) {
 	close(s.done)
 	for _, cs := range lost { // before the connection is closed, so that nobody else has the locks yet
 		cs.lost(fmt.Errorf("%w: %w", driver.ErrSessionEnded, cause))
+	}
+	if how == endCleanly { // only now, or readLoop would take the server's close for the cause
+		s.sendTerminate()
 	}
 	_ = s.conn.Close()
 	s.st.pool.remove(s)
@@ -225,12 +237,12 @@ func (s *session) failClaims(ctx context.Context, claims []*driver.Claim) {
 func (s *session) end(cause error) {
 	noWait, cancel := context.WithCancel(context.Background())
 	cancel()
-	if s.enter(noWait) == nil {
-		s.front.Send(&pgproto3.Terminate{})
-		_ = s.front.Flush()
-		s.leave()
+	if s.enter(noWait) != nil {
+		s.stop(cause)
+		return
 	}
-	s.stop(cause, false)
+	defer s.leave()
+	s.stopAs(endCleanly, cause)
 }
 
 // hasLocks reports whether the session has a lock that its claim has not given up.

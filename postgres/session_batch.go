@@ -223,14 +223,14 @@ func (x *exchange) addEach(states []*claimState, number func(*claimState) int64)
 
 // applyResults handles the answer to statements that lock or unlock.
 func (s *session) applyResults(x *exchange) {
-	want, err := len(x.claims), classifyError(x.err)
+	err := classifyError(x.err)
+	holderRows := x.rowsOf(holdersIfRefused) // it is the last statement
+	if got := len(x.rows) - len(holderRows); err == nil && got != len(x.claims) {
+		err = fmt.Errorf("unexpected reply: got %d rows, want %d", got, len(x.claims))
+	}
 	var table lockTable
-	switch {
-	case err != nil:
-	case len(x.rows) < want:
-		err = fmt.Errorf("unexpected reply: got %d rows, want %d", len(x.rows), want)
-	case len(x.rows) > want:
-		table = parseLockTable(x.rows[want:])
+	if len(holderRows) > 0 {
+		table = parseLockTable(holderRows)
 	}
 	var unwanted, abandoned []*claimState
 	var passedOn *claimState
@@ -244,10 +244,10 @@ func (s *session) applyResults(x *exchange) {
 		if err != nil {
 			cs.applyError(err)
 		} else {
-			cs.applyRow(x.rows[i], table)
-			if x.rows[i] == passed {
+			if cs.op == opHandOff && x.rows[i] == passed {
 				passedOn = cs
 			}
+			cs.applyRow(x.rows[i], table)
 		}
 		if cs.phase.inFlight() {
 			unwanted, size = append(unwanted, cs), size+cs.size()
@@ -308,18 +308,17 @@ func (cs *claimState) applyError(err error) {
 func (s *session) undo(states []*claimState, size int) {
 	ctx := context.Background()
 	for s.enterBehind(ctx, size) != nil {
-		if s.waitUntil(ctx, func() bool { return !s.silent() }) != nil {
+		if s.waitUntil(ctx, func() bool { return !s.isSilentLocked() }) != nil {
 			return
 		}
 	}
+	defer s.leave()
 	s.mu.Lock()
 	s.writeLocks(states)
 	s.mu.Unlock()
-	x := s.send(size, 0)
-	s.leave()
-	_ = s.readBlocking(x, func(s *session, x *exchange) {
+	s.send(size, 0, func(s *session, x *exchange) {
 		if x.err != nil {
-			s.stop(classifyError(x.err), false)
+			s.stop(classifyError(x.err))
 		}
 		s.applyResults(x)
 	})

@@ -2,10 +2,7 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -14,8 +11,8 @@ import (
 )
 
 // Exchanges are pipelined. A caller becomes the session's sender, appends an exchange to the
-// pipeline, and makes way for the next sender. The server answers in order, so the caller reads
-// once its exchange is the first. Each exchange is a transaction of its own.
+// pipeline, and makes way for the next sender. The server answers in order, and readLoop
+// wakes the caller once it has handled the reply. Each exchange is a transaction of its own.
 //
 // Whatever the sender waits for delays every name. So a claim that depends on an earlier answer
 // waits elsewhere: see claimBlocked.
@@ -32,9 +29,9 @@ const (
 
 // submit carries out statements that do not block, whose parameters have size bytes. write returns
 // false if there is nothing to send. If ctx ends before the answer, submit returns errUnanswered,
-// and onResult is called later: a statement cannot be cancelled safely, and closing the connection
-// would free all its locks. If the connection fails, onResult is not called.
-func (s *session) submit(ctx context.Context, size int, write func() bool, onResult func(*session, *exchange)) error {
+// and onReply is called later: a statement cannot be cancelled safely, and closing the connection
+// would free all its locks. If the connection fails, onReply is not called.
+func (s *session) submit(ctx context.Context, size int, write func() bool, onReply replyHandler) error {
 	if err := s.enterBehind(ctx, size); err != nil {
 		return err
 	}
@@ -42,24 +39,36 @@ func (s *session) submit(ctx context.Context, size int, write func() bool, onRes
 		s.leave()
 		return nil
 	}
-	x := s.send(size, 0)
+	number := s.send(size, 0, onReply)
 	s.leave()
-	if s.await(ctx, func() bool { return s.pipeline[0] == x }) == nil {
-		if err := s.receive(ctx, x); !errors.Is(err, os.ErrDeadlineExceeded) {
-			return s.finish(x, err, onResult)
-		}
-	}
-	go func() { _ = s.readBlocking(x, onResult) }()
-	return errUnanswered
+	_ = s.await(ctx, func() bool { return s.answered >= number }) // outcome has the error
+	return s.outcome(number)
 }
 
-// exec carries out what the sender has written since enter, and leaves the rows in s.out. The
-// statements may block at the server for up to limit.
-func (s *session) exec(limit time.Duration) error {
-	if err := s.readBlocking(s.send(0, limit), nil); err != nil {
-		return err
+// exec carries out what the sender has written since enter. The statements may block at the server
+// for up to blockTimeout. The reply is valid until the next exec or leave, and empty if the session
+// has ended first.
+func (s *session) exec(blockTimeout time.Duration) (reply, error) {
+	number := s.send(0, blockTimeout, nil)
+	_ = s.waitUntil(context.Background(), func() bool { return s.answered >= number }) // outcome has the error
+	if err := s.outcome(number); err != nil {
+		s.out = s.newExchange() // readLoop may still write to the last
+		return reply{}, err
 	}
-	return classifyError(s.out.err)
+	return s.out.reply, classifyError(s.out.err)
+}
+
+// outcome returns nil if the exchange of that number was answered, even if the session has ended since.
+func (s *session) outcome(number uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.answered >= number:
+		return nil
+	case s.cause != nil:
+		return classifyError(s.cause)
+	}
+	return errUnanswered
 }
 
 // enter makes the caller the sender until it calls leave, and waits for all outstanding answers.
@@ -116,90 +125,62 @@ func (s *session) becomeSender(ctx context.Context) error {
 
 func (s *session) leave() { <-s.sender }
 
-// send sends what the sender has written. If that fails it ends the session.
-func (s *session) send(size int, limit time.Duration) *exchange {
+// send sends what the sender has written, and ends the session if that fails. It returns the number
+// that s.answered reaches with the reply. The exchange itself may be in use again by then.
+func (s *session) send(size int, blockTimeout time.Duration, onReply replyHandler) (number uint64) {
 	x := s.out
 	// Nothing may follow while it is unknown which statements the server has prepared, or behind a
 	// pooler, which may take the first answer for the last.
 	if s.pooled || len(x.parsed) > 0 {
 		size = maxPipelined
 	}
-	x.size, x.ticks = size, -int(limit/s.tick())
-	s.flush(x)
-	return x
-}
-
-// flush ends x with a Sync, and appends it to the pipeline and the socket.
-func (s *session) flush(x *exchange) {
-	x.encode(new(pgproto3.Sync).Encode)
-	x.rows, x.err, x.sent = x.rows[:0], nil, driver.Now()
+	x.size, x.onReply = size, onReply
+	x.ticks = -int(blockTimeout / s.tick())
+	request, err := x.seal()
 	s.writeMu.Lock()
 	s.mu.Lock()
-	s.conn.begin(false)
 	s.pipeline = append(s.pipeline, x)
+	number = s.answered + uint64(len(s.pipeline))
 	s.mu.Unlock()
-	err := x.invalid
 	if err == nil {
-		_, err = s.writer.Write(x.request)
+		_, err = s.writer.Write(request)
 	}
 	s.writeMu.Unlock()
-	x.request = x.request[:0]
 	if err != nil {
-		s.stop(err, false)
+		s.stop(err)
 	}
+	return number
 }
 
-// readBlocking waits for the answer to x for as long as the session lives.
-func (s *session) readBlocking(x *exchange, onResult func(*session, *exchange)) error {
-	if err := s.waitUntil(context.Background(), func() bool { return s.pipeline[0] == x }); err != nil {
-		return err
+// probeIfOverdue sends an empty exchange if a session with locks has waited maxTick for an answer.
+// A firewall that has dropped the connection, and the answer with it, resets it only when more
+// data comes; and the unanswered statement may be the ping.
+func (s *session) probeIfOverdue() {
+	probe := &exchange{probe: true}
+	request, err := probe.seal()
+	if !s.writeMu.TryLock() { // more data is on its way
+		return
 	}
-	for {
-		if err := s.receive(context.Background(), x); !errors.Is(err, os.ErrDeadlineExceeded) {
-			return s.finish(x, err, onResult)
-		}
-	}
-}
-
-// finish passes the first exchange to onResult, which may be nil, and removes it from the pipeline.
-// After an error of the connection it ends the session instead.
-func (s *session) finish(x *exchange, err error, onResult func(*session, *exchange)) error {
-	if err == nil {
-		err = s.checkGuard(x)
-	}
-	if err != nil {
-		s.stop(err, isServerError(err))
-		return classifyError(err)
-	}
-	if x.guarded && (x.err == nil || isCode(x.err, "55P03")) { // other errors may come from a pooler, whose server has gone
-		s.mu.Lock()
-		s.confirmed = x.sent
-		s.mu.Unlock()
-	}
-	if onResult != nil {
-		onResult(s, x)
-	}
-	x.guarded = false
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.pipeline = slices.Delete(s.pipeline, 0, 1)
-	if len(s.pipeline) == 0 {
-		s.conn.end()
-	}
-	s.changed.notify()
-	return nil
-}
-
-// probeIfOverdue sends an empty exchange if a session with locks waits for the answer to x for too
-// long. A firewall that has dropped the connection, and the answer with it, resets it only
-// when more data comes; and the unanswered statement may be the ping.
-func (s *session) probeIfOverdue(x *exchange) {
-	s.mu.Lock()
-	due := s.holders > 0 && !isRecent(x.sent, maxTick) && !s.pipeline[len(s.pipeline)-1].probe
-	s.mu.Unlock()
+	last := len(s.pipeline) - 1
+	due := s.holders > 0 && last >= 0 && !isRecent(s.pipeline[0].sent, maxTick) && !s.pipeline[last].probe
 	if due {
-		probe := &exchange{probe: true}
-		s.flush(probe)
-		go func() { _ = s.readBlocking(probe, nil) }()
+		s.pipeline = append(s.pipeline, probe)
 	}
+	s.mu.Unlock()
+	if due && err == nil {
+		_, err = s.writer.Write(request)
+	}
+	s.writeMu.Unlock()
+	if err != nil {
+		s.stop(err)
+	}
+}
+
+// sendTerminate tells the server that the connection is about to be closed.
+func (s *session) sendTerminate() {
+	message, _ := new(pgproto3.Terminate).Encode(nil) // it is constant
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	_, _ = s.writer.Write(message)
 }

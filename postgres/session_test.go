@@ -139,7 +139,7 @@ func TestHoldersAreToldBeforeTheirSessionIsClosed(t *testing.T) {
 	c.Lost = func(error) { told.Store(true) }
 	must(t, c.Take(t.Context()))
 	held.Store(true)
-	c.Data.(*claimState).s.stop(errTimeout, false)
+	c.Data.(*claimState).s.stop(errTimeout)
 	_ = c.Free(t.Context())
 }
 

@@ -180,9 +180,10 @@ func TestQuickStep_SessionTimeout(t *testing.T) {
 		a.seen.livenessKeys = endedHolders // for these the server sleeps for the lock delay
 		must(t, a.quickStep())
 		s.write(&statement{"test_timeout", "SHOW " + idleTimeoutSetting})
-		must(t, s.exec(0))
-		confirmed, setting = a.fullTTL, s.out.rows[0]
-		a.cleanUp(false)
+		r, err := s.exec(0)
+		must(t, err)
+		confirmed, setting = a.fullTTL, r.rows[0]
+		a.cleanUp(nil)
 		a.end()
 		s.leave()
 		return confirmed, setting

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -69,20 +68,31 @@ type attempt struct {
 // run ends with the lock granted to the waiter's claims for the full TTL, or with nothing
 // left at the server but place.
 func (a *attempt) run() {
-	kept := false
-	if a.s.enter(a.st.life) == nil {
-		if a.begin() {
-			err := a.block()
-			if kept = err == nil && (a.accept() || a.keepPlace()); !kept {
-				a.cleanUp(err != nil)
-			}
-			a.end()
-		}
-		a.s.leave()
-	}
-	if !kept {
+	if !a.stay() {
 		a.st.pool.leave(a.s)
 	}
+}
+
+// stay reports whether the lock or the place has taken over the attempt's use of the session.
+func (a *attempt) stay() bool {
+	if a.s.enter(a.st.life) != nil {
+		return false
+	}
+	defer a.s.leave()
+	if !a.begin() {
+		return false
+	}
+	defer a.end()
+	block := a.block
+	if a.borrowed {
+		block = a.blockBriefly
+	}
+	err := block()
+	if err == nil && (a.accept() || a.keepPlace()) {
+		return true
+	}
+	a.cleanUp(err)
+	return false
 }
 
 // accept passes the lock on to the claims, if the session has it.
@@ -127,15 +137,17 @@ func (a *attempt) end() {
 	a.lock.setPhase(claimGone)
 }
 
-// block waits until the session has the lock, or is needed no longer or elsewhere.
-func (a *attempt) block() error {
-	if a.borrowed {
-		err := a.step(timeout{limit: min(quickWait, a.ttl/4)})
-		if err == nil && a.first && a.seen.delay() == 0 {
-			err = a.step(timeout{limit: borrowSlice})
-		}
-		return err
+// blockBriefly waits once for each of the two locks, on a session that others need.
+func (a *attempt) blockBriefly() error {
+	err := a.step(timeout{limit: min(quickWait, a.ttl/4)})
+	if err == nil && a.first && a.seen.delay() == 0 {
+		err = a.step(timeout{limit: borrowSlice})
 	}
+	return err
+}
+
+// block waits until the waiter's own session has the lock, or is needed no longer or elsewhere.
+func (a *attempt) block() error {
 	ws := &a.st.waiters
 	ws.mu.Lock()
 	quick := !a.seen.looked && len(a.seen.livenessKeys) == 0 && isRecent(ws.quick, quickFor)
@@ -168,9 +180,9 @@ func (a *attempt) lookUp(behind bool) error {
 		return nil
 	}
 	a.s.write(holders, array(a.key))
-	err := a.s.exec(0)
+	r, err := a.s.exec(0)
 	if err == nil {
-		a.recordLeft(a.seen.update(parseLockTable(a.s.out.rows), a.key, behind))
+		a.recordLeft(a.seen.update(parseLockTable(r.rowsOf(holders)), a.key, behind))
 	}
 	return err
 }
@@ -178,37 +190,29 @@ func (a *attempt) lookUp(behind bool) error {
 // quickStep waits for both locks without a look at the holder. Its second request is sent while the
 // lock is still held, and shows that the waiter runs.
 func (a *attempt) quickStep() error {
-	err := a.blockFor(timeout{limit: quickWait}, true)
-	if err == nil && a.first {
-		err = a.blockFor(timeout{limit: slice}, true)
+	a.writeEnqueue(timeout{limit: quickWait})
+	err := a.exec(quickWait)
+	if err != nil || !a.first {
+		return err
 	}
-	return err
+	a.writeTake(timeout{limit: slice})
+	a.s.write(confirmIfFresh, a.s.timeoutSetting(), millis(a.ttl))
+	return a.exec(slice)
 }
 
-// step waits for one slice.
-func (a *attempt) step(t timeout) error { return a.blockFor(t, false) }
-
-// blockFor waits for the queue's lock, and unless quick then looks at the holder. The first in line
-// waits for the lock itself.
-func (a *attempt) blockFor(t timeout, quick bool) error {
-	quiet := !a.st.noPLpgSQL.Load()
+// step waits for one slice. The first in line waits for the lock itself. Any other waits for the
+// queue's lock, and then looks at the holder.
+func (a *attempt) step(t timeout) error {
 	if a.first {
-		a.writeTake(t, quiet)
-		if quick {
-			a.s.write(confirmIfFresh, a.s.timeoutSetting(), millis(a.ttl))
-		}
-	} else if a.writeEnqueue(t, quiet); !quick {
+		a.writeTake(t)
+	} else {
+		a.writeEnqueue(t)
 		a.s.write(holdersAfter, array(a.key)) // at once, while the waiter before still has the lock
 	}
 	if t.limit > time.Second {
 		defer a.stopIfVacated()()
 	}
-	err := a.exec(t.limit)
-	if quiet && (isCode(err, "42501") || isCode(err, "42704")) && len(a.s.out.rows) == 1 { // the user may not use PL/pgSQL
-		a.st.noPLpgSQL.Store(true)
-		return nil
-	}
-	return err
+	return a.exec(t.limit)
 }
 
 // stopIfVacated ends the session if the last claim leaves before the returned function is
@@ -225,14 +229,14 @@ func (a *attempt) stopIfVacated() func() {
 				return
 			}
 		}
-		a.s.stop(errClosed, false)
+		a.s.stop(errClosed)
 	}()
 	return func() { close(over); <-exited }
 }
 
-func (a *attempt) writeEnqueue(t timeout, quiet bool) {
+func (a *attempt) writeEnqueue(t timeout) {
 	key := strconv.FormatInt(queueKey(a.key), 10)
-	a.writeBlock(exclusiveMode, key, t, quiet)
+	a.writeBlock(exclusiveMode, key, t)
 	idle := a.ttl
 	if !a.borrowed {
 		idle = min(waiterTimeout, idle)
@@ -240,21 +244,26 @@ func (a *attempt) writeEnqueue(t timeout, quiet bool) {
 	a.s.write(becomeFirst, key, a.s.timeoutSetting(), millis(idle))
 }
 
-func (a *attempt) writeTake(t timeout, quiet bool) {
-	mode, key := exclusiveMode, strconv.FormatInt(a.key, 10)
+// mode returns the statements for the lock itself.
+func (a *attempt) mode() lockMode {
 	if a.shared {
-		mode = sharedMode
+		return sharedMode
 	}
-	a.writeBlock(mode, key, t, quiet)
-	take := mode.take
-	if a.fenced && !a.shared {
-		take = takeFenced
+	mode := exclusiveMode
+	if a.fenced {
+		mode.take = takeFenced
 	}
-	a.s.write(take, key, strconv.FormatInt(queueKey(a.key), 10), array(a.seen.livenessKeys...), millis(a.seen.delay()), strconv.FormatBool(a.borrowed))
+	return mode
 }
 
-func (a *attempt) writeBlock(mode lockMode, key string, t timeout, quiet bool) {
-	if quiet {
+func (a *attempt) writeTake(t timeout) {
+	mode, key := a.mode(), strconv.FormatInt(a.key, 10)
+	a.writeBlock(mode, key, t)
+	a.s.write(mode.take, key, strconv.FormatInt(queueKey(a.key), 10), array(a.seen.livenessKeys...), millis(a.seen.delay()), strconv.FormatBool(a.borrowed))
+}
+
+func (a *attempt) writeBlock(mode lockMode, key string, t timeout) {
+	if !a.st.noPLpgSQL.Load() {
 		a.s.write(setBlockParams, key, millis(t.limit), millis(t.align))
 		a.s.write(mode.blockQuietly)
 	} else {
@@ -262,33 +271,39 @@ func (a *attempt) writeBlock(mode lockMode, key string, t timeout, quiet bool) {
 	}
 }
 
-// exec sends a step that blocks for up to limit, and records what the session has got.
-func (a *attempt) exec(limit time.Duration) error {
+// exec sends a step that blocks for up to blockTimeout, and records what the session has got.
+func (a *attempt) exec(blockTimeout time.Duration) error {
 	if a.first && !a.borrowed {
-		limit += lockDelay
+		blockTimeout += lockDelay
 	}
-	err := a.s.exec(limit)
-	var table []string
-	for _, row := range a.s.out.rows { // a session keeps its locks even if a later statement fails
-		switch {
-		case row == "", row == "f":
-		case row == isFirst:
-			a.first = true
-		case row == isConfirmed:
-			a.fullTTL = err == nil && a.answer != ""
-		case strings.Contains(row, "|"):
-			table = append(table, row)
-		default:
-			a.first, a.answer = false, row
-		}
-	}
-	if a.looked = err == nil && len(table) > 0; a.looked {
-		a.recordLeft(a.seen.update(parseLockTable(table), a.key, true))
-	}
-	if isCode(err, "55P03") && a.answer == "" {
+	r, err := a.s.exec(blockTimeout)
+	a.record(&r)
+	inPLpgSQL := r.failedAt(exclusiveMode.blockQuietly) || r.failedAt(sharedMode.blockQuietly)
+	switch {
+	case isCode(r.err, "55P03") && a.answer == "": // the slice is over
+		return nil
+	case inPLpgSQL && isCode(r.err, "42501", "42704"): // the user may not use it
+		a.st.noPLpgSQL.Store(true)
 		return nil
 	}
 	return err
+}
+
+// record reads the reply to a step. If a later statement has failed, the session keeps the locks
+// that it has got, but not its settings.
+func (a *attempt) record(r *reply) {
+	if r.valueOf(becomeFirst) == isFirst {
+		a.first = true
+	}
+	if answer := r.valueOf(a.mode().take); answer != "" && answer != "f" {
+		a.first, a.answer = false, answer
+		a.fullTTL = r.err == nil && r.valueOf(confirmIfFresh) == isConfirmed
+	}
+	holderRows := r.rowsOf(holdersAfter)
+	a.looked = r.err == nil && len(holderRows) > 0
+	if a.looked {
+		a.recordLeft(a.seen.update(parseLockTable(holderRows), a.key, true))
+	}
 }
 
 // restoreTTL ends the waiterTimeout of a waiter's own session.
@@ -297,33 +312,35 @@ func (a *attempt) restoreTTL() error {
 		return nil
 	}
 	a.s.write(ping, a.s.timeoutSetting(), millis(a.ttl))
-	return a.s.exec(0)
+	_, err := a.s.exec(0)
+	return err
 }
 
-// cleanUp frees what the session has got, or may have got if a statement failed.
-func (a *attempt) cleanUp(failed bool) {
+// cleanUp frees what the session has got, or may have got if a step ended with stepErr.
+func (a *attempt) cleanUp(stepErr error) {
 	if a.s.err() != nil {
 		return
 	}
 	free := func(do lockOp, key int64) error {
 		a.s.write(opStatements[do].one, strconv.FormatInt(key, 10))
-		return a.s.exec(0)
+		_, err := a.s.exec(0)
+		return err
 	}
 	var err error
-	if a.answer != "" || failed {
+	if a.answer != "" || stepErr != nil {
 		do := opUnlock
 		if a.shared {
 			do = opUnlockShared
 		}
 		err = free(do, a.key)
 	}
-	if err == nil && (a.first || failed) {
+	if err == nil && (a.first || stepErr != nil) {
 		err = free(opUnlock, queueKey(a.key))
 	}
 	if err == nil {
 		err = a.restoreTTL()
 	}
 	if err != nil {
-		a.s.stop(err, false)
+		a.s.stop(err)
 	}
 }

@@ -1,0 +1,109 @@
+package postgres
+
+import (
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+)
+
+// A session takes its connection over from pgconn after the login, and uses pgx only to encode and
+// decode messages. pgconn closes a connection whose statement is interrupted, which would free all
+// its locks. It also serves one goroutine at a time, so nobody could send while another waits for
+// a reply, or for the server's message that it has ended an idle session.
+
+// readLoop is the only reader of the connection. It ends with the session.
+func (s *session) readLoop(server *pgproto3.Frontend) {
+	for {
+		m, err := server.Receive()
+		if err == nil {
+			err = s.receive(m)
+		}
+		switch {
+		case err == nil:
+		case isServerError(err):
+			s.stopAs(endedByServer, err)
+			return
+		default:
+			s.stop(err)
+			return
+		}
+	}
+}
+
+// receive adds a message to the reply of the first exchange. An error ends the session.
+func (s *session) receive(m pgproto3.BackendMessage) error {
+	x := s.firstExchange()
+	if m, ok := m.(*pgproto3.ErrorResponse); ok && (x == nil || isFatal(m)) {
+		return pgconn.ErrorResponseToPgError(m)
+	}
+	if x == nil { // such as a notice
+		return nil
+	}
+	switch m := m.(type) {
+	case *pgproto3.ParseComplete:
+		if len(x.parsed) > 0 {
+			s.prepared[x.parsed[0]] = true
+			x.parsed = x.parsed[1:]
+		}
+	case *pgproto3.DataRow:
+		x.addRow(m.Values)
+	case *pgproto3.CommandComplete:
+		x.completeStatement()
+	case *pgproto3.ErrorResponse:
+		x.err = pgconn.ErrorResponseToPgError(m)
+	case *pgproto3.ReadyForQuery: // only now has the transaction committed, and its tokens with it
+		return s.finish(x)
+	}
+	return nil
+}
+
+func isFatal(m *pgproto3.ErrorResponse) bool {
+	return m.Severity == "FATAL" || m.SeverityUnlocalized == "FATAL" || m.SeverityUnlocalized == "PANIC"
+}
+
+// firstExchange returns the exchange that the server answers next, or nil.
+func (s *session) firstExchange() *exchange {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.pipeline) == 0 {
+		return nil
+	}
+	return s.pipeline[0]
+}
+
+// finish passes the first exchange to its handler, and removes it from the pipeline.
+func (s *session) finish(x *exchange) error {
+	if err := s.checkGuard(x); err != nil {
+		return err
+	}
+	if x.guarded && (x.err == nil || isCode(x.err, "55P03")) { // other errors may come from a pooler, whose server has gone
+		s.mu.Lock()
+		s.confirmed = x.sent
+		s.mu.Unlock()
+	}
+	if x.onReply != nil {
+		x.onReply(s, x)
+	}
+	x.guarded = false
+	x.parsed = nil // after an error some were not prepared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pipeline = slices.Delete(s.pipeline, 0, 1)
+	s.answered++
+	s.changed.notify()
+	return nil
+}
+
+// checkGuard returns an error if x has reached another client's session, or a read-only server.
+func (s *session) checkGuard(x *exchange) error {
+	refused := x.err == nil && x.guarded && len(x.rows) == 0
+	if !refused && !isCode(x.err, "26000") { // another client's session does not know our statements
+		return nil
+	}
+	s.st.poolerVerified.Store(false)      // the pooler's mode has changed
+	if refused && s.conn.writable != "" { // more likely; the next session checks the pooler
+		return errReadOnly
+	}
+	return errPooler
+}
