@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // Checkup implements [checkup.Patient].
@@ -21,7 +21,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		all = append(all, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
 	}
 	err := st.withConn(ctx, func(c *pgconn.PgConn) error {
-		trip, err := checkup.Trip(func() error { _, err := query(ctx, c, "SELECT 1"); return err })
+		trip, err := checkup.Trip(func() error { _, err := pgconnect.Query(ctx, c, "SELECT 1"); return err })
 		if err != nil {
 			return err
 		}
@@ -39,7 +39,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		}
 		r := make([]string, len(questions))
 		for i, q := range questions {
-			switch rows, err := query(ctx, c, "SELECT "+q.sql); {
+			switch rows, err := pgconnect.Query(ctx, c, "SELECT "+q.sql); {
 			case isCode(err, "42501"):
 				all = append(all, checkup.Unchecked("could not read "+q.about, err.Error(), "grant that permission, or run the check as a user who has it"))
 			case err != nil:
@@ -48,7 +48,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 				r[i] = rows[0][0]
 			}
 		}
-		if _, err := query(ctx, c, checkTerminate); isUnusable(err) {
+		if _, err := pgconnect.Query(ctx, c, checkTerminate); isUnusable(err) {
 			found(false, "cannot terminate sessions: "+err.Error(), "Break fails, and the locks of a broken connection may stay for one TTL", "GRANT the user EXECUTE on pg_terminate_backend and SELECT on pg_locks")
 		}
 		if cause := st.caps.noTokens; cause != nil {
@@ -91,18 +91,17 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 // checkPrimaries connects to every address, and reports if several servers would grant locks.
 func (st *store) checkPrimaries(ctx context.Context) (all []checkup.Finding) {
 	primaries := make(map[string]string) // addresses by serverID
-	reached := make(map[string]bool)
-	var at string
-	_, _ = st.dialOnce(ctx, dialOptions{
-		ttl:       time.Minute,
-		onAttempt: func(addr string, loggedIn bool) { at, reached[addr] = addr, reached[addr] || loggedIn },
-		validate: func(ctx context.Context, c *pgconn.PgConn) error {
-			if id, err := primaryID(ctx, c); err == nil {
-				primaries[id] = at
-			}
-			return errAddrSkipped
-		},
-	})
+	dialed, reached := make(map[string]bool), make(map[string]bool)
+	o := queryOptions()
+	o.OnDial = func(addr string) { dialed[addr] = true }
+	o.OnLogin = func(addr string) { reached[addr] = true }
+	o.Validate = func(ctx context.Context, c pgconnect.Candidate) error {
+		if id, err := primaryID(ctx, c.Conn); err == nil {
+			primaries[id] = c.Addr
+		}
+		return pgconnect.ErrSkipped
+	}
+	_, _ = st.connector.ConnectInOrder(ctx, o)
 	if len(primaries) > 1 {
 		all = append(all, checkup.Finding{
 			Grave: true, What: strings.Join(slices.Sorted(maps.Values(primaries)), " and ") + " are separate primaries",
@@ -110,7 +109,7 @@ func (st *store) checkPrimaries(ctx context.Context) (all []checkup.Finding) {
 			Mend: "list only one primary and its standbys; after a switchover, stop the old primary",
 		})
 	}
-	for _, addr := range slices.Sorted(maps.Keys(reached)) {
+	for _, addr := range slices.Sorted(maps.Keys(dialed)) {
 		if !reached[addr] {
 			all = append(all, checkup.Unchecked("could not connect to "+addr, "if it is a second primary, it has its own locks", "make it reachable, or remove it from the URL"))
 		}

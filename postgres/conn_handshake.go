@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // capabilities is what a server can do for locks.
@@ -24,6 +25,7 @@ type capabilities struct {
 type pendingSession struct {
 	*session
 	pg       *pgconn.PgConn
+	addr     string // the address that was dialled
 	timeline string // of the WAL, in hexadecimal
 }
 
@@ -35,10 +37,10 @@ func (s *pendingSession) handshake(ctx context.Context) error {
 	const question = "SELECT pg_is_in_recovery(), " + walIsDurable + ", pg_backend_pid(), CASE WHEN pg_is_in_recovery() THEN '' ELSE %s END, " +
 		thisDatabase + ", " + serverID + ", current_setting('max_locks_per_transaction')::int / 2, to_regprocedure('aurora_version()') IS NOT NULL"
 	s.caps = capabilities{}
-	row, err := queryRow(ctx, s.pg, fmt.Sprintf(question, timeline))
+	row, err := pgconnect.QueryRow(ctx, s.pg, fmt.Sprintf(question, timeline))
 	if isCode(err, walHidden) || isUnusable(err) {
 		s.caps.noTokens = err
-		row, err = queryRow(ctx, s.pg, fmt.Sprintf(question, "''"))
+		row, err = pgconnect.QueryRow(ctx, s.pg, fmt.Sprintf(question, "''"))
 	}
 	switch {
 	case err != nil:
@@ -64,7 +66,7 @@ func (s *pendingSession) handshake(ctx context.Context) error {
 
 // configure marks a new connection as the Locker's session, and sets its timeouts.
 func (s *pendingSession) configure(ctx context.Context) error {
-	row, err := queryRow(ctx, s.pg, fmt.Sprintf("SELECT set_config('%s', '%s', false), pg_advisory_lock(%d, %d)", markSetting, s.mark, s.livenessKey>>31, s.livenessKey&(1<<31-1))+" WHERE coalesce(current_setting('"+markSetting+"', true), '') = ''")
+	row, err := pgconnect.QueryRow(ctx, s.pg, fmt.Sprintf("SELECT set_config('%s', '%s', false), pg_advisory_lock(%d, %d)", markSetting, s.mark, s.livenessKey>>31, s.livenessKey&(1<<31-1))+" WHERE coalesce(current_setting('"+markSetting+"', true), '') = ''")
 	if err != nil {
 		return err
 	}
@@ -93,7 +95,7 @@ func (s *pendingSession) configure(ctx context.Context) error {
 	}
 	for _, m := range more {
 		s.confirmed = driver.Now() // the timeout counts from here
-		_, err = queryRow(ctx, s.pg, set+m)
+		_, err = pgconnect.QueryRow(ctx, s.pg, set+m)
 		if s.caps.idleTimeout = err == nil && m != ""; !isServerError(err) {
 			break
 		}

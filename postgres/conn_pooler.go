@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 var errPooler = fmt.Errorf("%w: advisory locks need a pooler in session mode with a reset query: set pool_mode=session and server_reset_query, connect directly, or keep locks in a table with postgres+table://", driver.ErrUnsupported)
@@ -74,7 +75,7 @@ func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pend
 	key := strconv.FormatInt(rand.Int64(), 10)
 	locked := fmt.Sprintf(`FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1
 		AND classid::bigint = (%s::bigint >> 32) & 4294967295 AND objid::bigint = %[1]s::bigint & 4294967295`, key)
-	row, err := queryRow(ctx, s.pg, "SELECT "+backendID+", pg_advisory_lock("+key+") FROM pg_stat_activity WHERE pid = pg_backend_pid()")
+	row, err := pgconnect.QueryRow(ctx, s.pg, "SELECT "+backendID+", pg_advisory_lock("+key+") FROM pg_stat_activity WHERE pid = pg_backend_pid()")
 	if err != nil {
 		return nil, false, err
 	}
@@ -83,7 +84,7 @@ func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pend
 	}
 	server := string(row[0])
 	for range affinityChecks {
-		row, err := queryRow(ctx, s.pg, "SELECT count(*) "+locked+" AND pid = pg_backend_pid()")
+		row, err := pgconnect.QueryRow(ctx, s.pg, "SELECT count(*) "+locked+" AND pid = pg_backend_pid()")
 		if err != nil {
 			return nil, false, err
 		}
@@ -94,12 +95,12 @@ func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pend
 	if err := s.pg.Close(ctx); err != nil {
 		return nil, false, err
 	}
-	next, err = st.dialSession(ctx, s.ttl, s.conn.addr)
+	next, err = st.dialSession(ctx, s.ttl, s.addr)
 	if err != nil {
 		return nil, false, err
 	}
 	for left := driver.Now(); err == nil; time.Sleep(5 * time.Millisecond) {
-		row, err = queryRow(ctx, next.pg, "SELECT CASE WHEN pid = pg_backend_pid() THEN pg_advisory_unlock("+key+") END "+locked)
+		row, err = pgconnect.QueryRow(ctx, next.pg, "SELECT CASE WHEN pid = pg_backend_pid() THEN pg_advisory_unlock("+key+") END "+locked)
 		if err == nil && len(row) == 0 {
 			break
 		}
@@ -108,7 +109,7 @@ func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pend
 		}
 	}
 	if err == nil {
-		row, err = queryRow(ctx, next.pg, "SELECT count(*) FROM pg_stat_activity WHERE "+backendID+" = '"+server+"'")
+		row, err = pgconnect.QueryRow(ctx, next.pg, "SELECT count(*) FROM pg_stat_activity WHERE "+backendID+" = '"+server+"'")
 	}
 	if err != nil {
 		_ = next.conn.Close()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // checkProduct refuses servers that speak the protocol but have another lock manager.
@@ -37,7 +38,7 @@ const (
 func (s *pendingSession) preflight(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
-	row, err := queryRow(ctx, s.pg, checkLockFunctions+"; SELECT pid FROM pg_lock_status() WHERE locktype = 'advisory' AND pid = pg_backend_pid()")
+	row, err := pgconnect.QueryRow(ctx, s.pg, checkLockFunctions+"; SELECT pid FROM pg_lock_status() WHERE locktype = 'advisory' AND pid = pg_backend_pid()")
 	if err != nil {
 		return err
 	}
@@ -51,7 +52,7 @@ func (s *pendingSession) preflight(ctx context.Context) error {
 	if s.caps.verifyLSN {
 		check = "SELECT " + emitVerifiedLSN
 	}
-	row, err = queryRow(ctx, s.pg, check)
+	row, err = pgconnect.QueryRow(ctx, s.pg, check)
 	if len(row) > 0 {
 		_, _, err = parseToken(string(row[0]))
 	}

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // After a switchover the old primary may stay up. New processes then take locks at the new
@@ -28,43 +28,6 @@ var (
 	errMoved    = fmt.Errorf("%w: new connections reach a different server (switchover or restart)", driver.ErrUnavailable)
 	errReadOnly = fmt.Errorf("%w: server became read-only (switchover)", driver.ErrUnavailable)
 )
-
-// The conditions for a writable server. ALTER DATABASE and ALTER ROLE change only new sessions,
-// and a pooler hands out old ones, so the catalog counts too: its most specific entry.
-const (
-	sessionIsWritable = " AND current_setting('default_transaction_read_only') = 'off'"
-	catalogIsWritable = ` AND (SELECT setconfig::text ~* 'default_transaction_read_only=(on|t|y|1)' FROM pg_db_role_setting
-		WHERE setdatabase IN (0, %s) AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user)
-		AND setconfig::text ~* 'default_transaction_read_only=' ORDER BY setrole = 0, setdatabase = 0 LIMIT 1) IS NOT TRUE`
-	// clientOverrides is true if the client's own configuration overrides the catalog.
-	clientOverrides = " AND (SELECT source FROM pg_settings WHERE name = 'default_transaction_read_only') = 'client'"
-)
-
-// checkSuitable asks suitable about a server, in the state that a new session would find. If the
-// server is writable it returns an SQL condition, with which each later statement checks that again.
-func checkSuitable(ctx context.Context, c *pgconn.PgConn, suitable pgconn.ValidateConnectFunc) (writable string, err error) {
-	row, err := queryRow(ctx, c, "SELECT "+thisDatabase+" WHERE true"+sessionIsWritable+fmt.Sprintf(catalogIsWritable, thisDatabase))
-	switch {
-	case len(row) > 0:
-		return sessionIsWritable + fmt.Sprintf(catalogIsWritable, "'"+string(row[0])+"'::oid"), suitable(ctx, c)
-	case err == nil:
-		row, err = queryRow(ctx, c, "SELECT 1 WHERE true"+sessionIsWritable+clientOverrides)
-	case isCode(err, "42501"): // the catalog is hidden
-		row, err = queryRow(ctx, c, "SELECT 1 WHERE true"+sessionIsWritable)
-	}
-	switch {
-	case len(row) > 0:
-		return sessionIsWritable, suitable(ctx, c)
-	case err != nil && !isCode(err, "42501"):
-		return "", err
-	}
-	if _, err := queryRow(ctx, c, "BEGIN READ ONLY; SET LOCAL default_transaction_read_only = on"); err != nil {
-		return "", err
-	}
-	refused := suitable(ctx, c)
-	_, err = queryRow(ctx, c, "ROLLBACK")
-	return "", cmp.Or(refused, err)
-}
 
 // switchoverLoop runs until Close. It opens no connection while the store has no session.
 func (st *store) switchoverLoop() {
@@ -87,14 +50,16 @@ func (st *store) switchoverLoop() {
 func (st *store) probe() {
 	sessions := st.pool.all()
 	var server string
-	conn, err := st.dialOnce(st.life, dialOptions{ttl: time.Minute, validate: func(ctx context.Context, c *pgconn.PgConn) (err error) {
-		server, err = primaryID(ctx, c)
+	o := queryOptions()
+	o.Validate = func(ctx context.Context, c pgconnect.Candidate) (err error) {
+		server, err = primaryID(ctx, c.Conn)
 		return err
-	}})
+	}
+	conn, err := st.connector.ConnectInOrder(st.life, o)
 	if err == nil {
 		stopUnlessOn(server, sessions)
 		st.pool.measureRoom(st.life, conn, slices.ContainsFunc(sessions, func(s *session) bool { return s.pooled }))
-		closeConn(conn)
+		pgconnect.Close(conn)
 	} else if isOutOfConnections(err) || errclass.PermanentInPostgres(err) {
 		st.stopIfMoved(sessions)
 	}
@@ -107,11 +72,11 @@ func (st *store) stopIfMoved(sessions []*session) {
 	defer cancel()
 	for ticks := time.Tick(dialer.LeaveAfter / 20); len(sessions) > 0; {
 		for _, s := range sessions {
-			if dialer.Moved(s.conn.Conn) {
+			if dialer.Moved(s.conn) {
 				s.stop(errMoved)
 			}
 		}
-		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s.err() != nil || !dialer.Absent(s.conn.Conn) })
+		sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s.err() != nil || !dialer.Absent(s.conn) })
 		select {
 		case <-ticks:
 		case <-ctx.Done():
@@ -122,7 +87,7 @@ func (st *store) stopIfMoved(sessions []*session) {
 
 // primaryID returns the serverID, or errReplica.
 func primaryID(ctx context.Context, c *pgconn.PgConn) (string, error) {
-	row, err := queryRow(ctx, c, "SELECT "+serverID+" WHERE NOT pg_is_in_recovery()")
+	row, err := pgconnect.QueryRow(ctx, c, "SELECT "+serverID+" WHERE NOT pg_is_in_recovery()")
 	switch {
 	case err != nil:
 		return "", err

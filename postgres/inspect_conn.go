@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 const (
@@ -50,7 +51,7 @@ func (st *store) read(ctx context.Context, sql string, params ...string) ([][]st
 			return rows, err
 		}
 	}
-	pg, err := st.dial(ctx, dialOptions{ttl: time.Minute})
+	pg, err := st.connector.Connect(ctx, queryOptions())
 	if err != nil {
 		return nil, classifyConnectError(ctx, err)
 	}
@@ -59,7 +60,7 @@ func (st *store) read(ctx context.Context, sql string, params ...string) ([][]st
 
 // readOn runs the query, and then closes c or keeps it for the next.
 func (st *store) readOn(ctx context.Context, c *readerConn, keep bool, sql string, params []string) ([][]string, error) {
-	rows, err := query(ctx, c.PgConn, sql, params...)
+	rows, err := pgconnect.Query(ctx, c.PgConn, sql, params...)
 	left := min(maxReadPause, c.opened.Add(maxReaderAge).Left(driver.Now()))
 	if err != nil || !keep || left <= 0 {
 		_ = c.Close(context.WithoutCancel(ctx)) // it only asked

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // A waiter's own session makes a hand-off faster, but the holder may need that connection for its
@@ -30,7 +32,7 @@ func (p *sessionPool) measureRoom(ctx context.Context, c *pgconn.PgConn, pooled 
 	if !pooled {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		row, _ := queryRow(ctx, c, hasRoom) // without an answer, waiters poll
+		row, _ := pgconnect.QueryRow(ctx, c, hasRoom) // without an answer, waiters poll
 		limit, crowded = defaultMaxWaiters, len(row) == 0
 	}
 	p.mu.Lock()

@@ -48,6 +48,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // Options are the settings of the store.
@@ -126,8 +127,8 @@ func storeFromPool(ctx context.Context, pool *pgxpool.Pool, o Options) (*store, 
 	}
 	config := pool.Config()
 	return newStore(ctx, o, func(ctx context.Context) (*pgconn.Config, error) {
-		c := config.ConnConfig.Copy()
-		if err := callBeforeConnect(ctx, config.BeforeConnect, c); err != nil {
+		c, err := pgconnect.ConfigOf(ctx, config)
+		if err != nil {
 			return nil, err
 		}
 		return &c.Config, nil

@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // passwords has the server ask all users but postgres for theirs.
@@ -421,11 +421,11 @@ func (l *lines) String() string {
 func TestCancelRequests(t *testing.T) {
 	t.Parallel()
 	st := storeOn(t, testserver.NeedPostgres(t, testserver.PostgresOptions{}).URL(), Options{})
-	for _, d := range []dialOptions{{ttl: time.Minute}, {ttl: time.Minute, notice: func(*pgconn.PgConn, *pgconn.Notice) {}}} {
-		conn, err := st.dial(t.Context(), d)
+	for _, d := range []pgconnect.Options{queryOptions(), st.standby.options()} {
+		conn, err := st.connector.Connect(t.Context(), d)
 		must(t, err)
-		if err := conn.CancelRequest(t.Context()); errors.Is(err, errNoCancel) != (d.notice == nil) {
-			t.Errorf("a connection that waits for a standby (%v) sends a cancel request: %v", d.notice != nil, err)
+		if err := conn.CancelRequest(t.Context()); errors.Is(err, pgconnect.ErrNoCancel) != (d.OnNotice == nil) {
+			t.Errorf("a connection that waits for a standby (%v) sends a cancel request: %v", d.OnNotice != nil, err)
 		}
 		must(t, conn.Close(t.Context()))
 	}

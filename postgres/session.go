@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -45,13 +46,14 @@ type session struct {
 	st          *store
 	ttl         time.Duration
 	caps        capabilities
-	pooled      bool   // a pooler is in between
-	server      string // see serverID
-	pid         string // of the server's process
-	maxQuota    int    // the largest quota that it keeps for longer than quotaMaxAge
-	mark        string // the server's session is recognized by it: see markSetting
-	livenessKey int64  // others see by it that the session exists: it holds the advisory lock of these two 31-bit numbers
-	conn        *conn
+	pooled      bool          // a pooler is in between
+	server      string        // see serverID
+	pid         string        // of the server's process
+	maxQuota    int           // the largest quota that it keeps for longer than quotaMaxAge
+	mark        string        // the server's session is recognized by it: see markSetting
+	livenessKey int64         // others see by it that the session exists: it holds the advisory lock of these two 31-bit numbers
+	writable    string        // follows each sessionGuard: see [pgconnect.Candidate]
+	conn        net.Conn      // the socket
 	done        chan struct{} // closed in sessionEnded
 	terminated  chan struct{} // closed in sessionFreed, or when Close stops waiting for that
 

@@ -120,7 +120,7 @@ func (s *session) prepare(st *statement) {
 	}
 	sql := st.sql
 	if strings.HasSuffix(sql, sessionGuard) {
-		sql += s.conn.writable
+		sql += s.writable
 	}
 	if s.caps.verifyLSN {
 		sql = strings.Replace(sql, emitLSN, emitVerifiedLSN, 1)

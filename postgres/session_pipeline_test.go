@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
 
 // longClaim returns a claim whose session outlasts a stall of the test.
@@ -237,5 +239,36 @@ func TestPipeline_SameNames(t *testing.T) {
 	admin := poolOf(t, server.URL())
 	for n := range holders {
 		waitsFor(t, admin, fmt.Sprint(n), 0)
+	}
+}
+
+// The lock delay leaves a holder only lossDetectionTicks to learn that its connection was dropped.
+func TestProbe_AnswerIsLost_OneFollowsAfterMaxTick(t *testing.T) {
+	for _, ttl := range []time.Duration{minTTL, time.Minute} {
+		for _, offset := range []time.Duration{time.Millisecond, maxTick / 2, maxTick - time.Millisecond} {
+			virtualtime.Test(t, func(t *testing.T) {
+				client, server := net.Pipe()
+				s := &session{ // an abandoned session sends no pings
+					st: new(store), ttl: ttl, state: sessionAbandoned, holders: 1, confirmed: driver.Now(),
+					conn: client, writer: client, out: new(exchange), done: make(chan struct{}), terminated: make(chan struct{}),
+				}
+				defer s.stop(errClosed)
+				go s.keepAliveLoop()
+				time.Sleep(offset)
+				began := time.Now()
+				go s.send(0, 0, nil)
+				must(t, server.SetReadDeadline(began.Add(lockDelay)))
+				var writes []time.Duration
+				for {
+					if _, err := server.Read(make([]byte, 64)); err != nil {
+						break
+					}
+					writes = append(writes, time.Since(began))
+				}
+				if len(writes) != 2 || writes[1] != maxTick {
+					t.Errorf("TTL %v, sent at %v: writes after %v, want one probe after %v", ttl, offset, writes, maxTick)
+				}
+			})
+		}
 	}
 }

@@ -101,8 +101,8 @@ func (s *session) checkGuard(x *exchange) error {
 	if !refused && !isCode(x.err, "26000") { // another client's session does not know our statements
 		return nil
 	}
-	s.st.poolerVerified.Store(false)      // the pooler's mode has changed
-	if refused && s.conn.writable != "" { // more likely; the next session checks the pooler
+	s.st.poolerVerified.Store(false) // the pooler's mode has changed
+	if refused && s.writable != "" { // more likely; the next session checks the pooler
 		return errReadOnly
 	}
 	return errPooler

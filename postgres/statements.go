@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // statement is an SQL statement that a session prepares under name when it first needs it.
@@ -181,7 +183,7 @@ func anyEnded(signs string) string {
 	return "EXISTS (SELECT FROM unnest(" + signs + "::bigint[]) AS sign WHERE pg_try_advisory_xact_lock_shared((sign >> 31)::int, (sign & 2147483647)::int))"
 }
 
-const thisDatabase = "(SELECT oid FROM pg_database WHERE datname = current_database())"
+const thisDatabase = pgconnect.ThisDatabase
 
 func matchesKey(number string) string {
 	return `l.objsubid = 1 AND l.classid::bigint = (` + number + `::bigint >> 32) & 4294967295 AND l.objid::bigint = ` + number + `::bigint & 4294967295`

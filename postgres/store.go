@@ -15,11 +15,11 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 type store struct {
 	o              Options
-	config         func(context.Context) (*pgconn.Config, error)
 	caps           capabilities
 	opened         bool // the first session has set caps
 	pooled         bool // it was behind a pooler
@@ -27,7 +27,7 @@ type store struct {
 	pool           sessionPool
 	waiters        waiters
 	slots          slot.Numbered
-	dialer         *sessionDialer
+	connector      *pgconnect.Connector
 	standby        standby
 	reader         reader
 	poolerVerified atomic.Bool     // the pooler, if there is one, was found to keep a session for each client
@@ -39,14 +39,13 @@ type store struct {
 	mu       sync.Mutex
 	server   string // the serverID of the last session
 	timeline string // of the WAL, as the last session saw it
-	lastAddr string // the address of the last connection, if there are several
 }
 
 func newStore(ctx context.Context, o Options, config func(context.Context) (*pgconn.Config, error)) (*store, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	st := &store{o: o, config: config, dialer: newSessionDialer()}
+	st := &store{o: o, connector: pgconnect.New(config)}
 	st.life, st.endLife = context.WithCancel(context.Background())
 	st.pool = sessionPool{
 		st: st, limit: max(o.MaxWaiters, 0),
@@ -58,13 +57,14 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	s, err := st.connect(ctx, maxTTL)
 	if err != nil {
 		st.endLife()
-		st.dialer.shared.Close()
+		st.connector.Close()
 		if strictopen.Is(ctx) && errors.Is(err, lock.ErrRefused) { // such as an untrusted certificate
 			return nil, err
 		}
 		return nil, classifyOpenError(err)
 	}
 	st.caps, st.pooled, st.opened = s.caps, s.pooled, true
+	st.connector.MarkOpened()
 	if cause := st.caps.noTokens; cause != nil && !isCode(cause, walHidden) { // that is Aurora's default
 		st.warnings = []string{"fencing tokens are unavailable: " + cause.Error()}
 	}
@@ -76,7 +76,7 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 // Do implements [driver.Store]. The Data of a claim that has something at the server is its
 // [claimState], or its [waitEntry] while it waits.
 func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
-	defer errclass.DoubtClaims(st.dialer.shared, claims)
+	defer errclass.DoubtClaims(st.connector.Dialer(), claims)
 	if st.slots.Do(ctx, st, claims) {
 		return
 	}
@@ -147,6 +147,6 @@ func (st *store) Close() error {
 	st.pool.close()
 	st.bg.Close()
 	st.standby.closeIfIdle(0)
-	st.dialer.shared.Close()
+	st.connector.Close()
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 	"github.com/interlock-go/lock/internal/storekit/pgurl"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 	"github.com/interlock-go/lock/sqltable"
 )
 
@@ -60,14 +61,12 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 }
 
 func newTableStore(ctx context.Context, config *pgxpool.Config, o leasetable.Options) (driver.Store, error) {
-	connector := newTableConnector(config)
-	return leasetable.Open(ctx, leasetable.Source{
-		Size: tableConns, Dialer: connector.dialer, Connect: connector.connect, Close: connector.dialer.Close,
-		OpenError: func(err error) error {
-			if urltls.IsLasting(err) {
-				return err
-			}
-			return classifyOpenError(classifyConnectError(ctx, err))
-		},
-	}, leasetable.Postgres, o)
+	source := pgconnect.TableSource(config, tableConns)
+	source.OpenError = func(err error) error {
+		if urltls.IsLasting(err) {
+			return err
+		}
+		return classifyOpenError(classifyConnectError(ctx, err))
+	}
+	return leasetable.Open(ctx, source, leasetable.Postgres, o)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 // standby finds out whether the synchronous standby has everything in the WAL.
@@ -138,14 +139,14 @@ func (y *standby) commit() (string, error) {
 	for {
 		kept := y.conn != nil && !y.conn.IsClosed()
 		if !kept {
-			conn, err := y.st.dial(ctx, dialOptions{ttl: time.Minute, notice: y.notice})
+			conn, err := y.st.connector.Connect(ctx, y.options())
 			if err != nil {
 				return "", classifyConnectError(ctx, err)
 			}
 			y.conn = conn
 		}
 		y.waitCanceled = false
-		row, err := queryRow(ctx, y.conn, "SELECT "+serverID+`, set_config('client_min_messages', 'warning', true),
+		row, err := pgconnect.QueryRow(ctx, y.conn, "SELECT "+serverID+`, set_config('client_min_messages', 'warning', true),
 			pg_logical_emit_message(true, 'interlock', set_config('synchronous_commit', 'on', true))`)
 		switch {
 		case ctx.Err() != nil || err == nil && y.waitCanceled:
@@ -157,6 +158,13 @@ func (y *standby) commit() (string, error) {
 		}
 		_ = y.conn.Close(ctx) // it broke while unused, or leads to another server than the sessions
 	}
+}
+
+// options allows cancel requests: of all statements that pgx sends, only this commit may wait for long.
+func (y *standby) options() pgconnect.Options {
+	o := queryOptions()
+	o.AllowCancel, o.OnNotice = true, y.notice
+	return o
 }
 
 // notice handles the server's warning that somebody cancelled the wait for the standby,
@@ -176,6 +184,6 @@ func (y *standby) closeIfIdle(d time.Duration) {
 	}
 	y.mu.Unlock()
 	if conn != nil {
-		closeConn(conn)
+		pgconnect.Close(conn)
 	}
 }

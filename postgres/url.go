@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/pgurl"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 func init() { driver.Register(open, "postgres", "postgresql") }
@@ -39,7 +40,8 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		} else if cause != nil {
 			err = fmt.Errorf("%w (also: %v)", err, cause)
 		}
-		if _, addr := pgconn.NetworkAddress(config.Host, config.Port); !strings.Contains(err.Error(), config.Host) {
+		if !pgconnect.NamesServer(err, config.Host) {
+			_, addr := pgconn.NetworkAddress(config.Host, config.Port)
 			if len(u.Hosts) > 1 {
 				addr = strings.Join(u.Addrs("5432"), ",")
 			}

@@ -1,11 +1,10 @@
-package postgres
+package pgconnect
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,8 +13,6 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock/internal/base/await"
-	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 )
 
@@ -27,62 +24,56 @@ const cancelTimeout = time.Second
 // expensive that they would be compiled.
 const indexPlans = "set_config('enable_seqscan', 'off', false), set_config('jit', 'off', false)"
 
-// tableLoginKey marks the context of a login. pgx dials with another one to cancel a statement.
-type tableLoginKey struct{}
-
-var (
-	errPassedOver    = errors.New("the server is read-only")
-	errNotReplicated = errors.New("the wait for the synchronous standby was canceled, so a failover may lose the write")
-)
+var errNotReplicated = errors.New("the wait for the synchronous standby was canceled, so a failover may lose the write")
 
 // tableConnector makes the connections of a table store, with the user's connect hooks. The
 // other hooks of a pool serve the application's requests, and may expect values in their contexts.
 type tableConnector struct {
 	config *pgxpool.Config
-	dialer *dialer.Dialer
-	latest atomic.Pointer[pgconn.Config] // BeforeConnect may change its functions
+	*transport
 }
 
-func newTableConnector(config *pgxpool.Config) *tableConnector {
-	tc := &tableConnector{config: config}
-	tc.dialer = dialer.New(dialer.Config{
-		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return tc.latest.Load().DialFunc(ctx, network, addr)
-		},
-		Lookup: func(ctx context.Context, host string) ([]string, error) {
-			return tc.latest.Load().LookupFunc(ctx, host)
-		},
-	})
-	return tc
+// TableSource returns a source of up to size connections with a pool's configuration.
+func TableSource(config *pgxpool.Config, size int) leasetable.Source {
+	tc := &tableConnector{config: config, transport: newTransport()}
+	return leasetable.Source{Size: size, Dialer: tc.dialer, Connect: tc.connect, Close: tc.dialer.Close}
 }
+
+// target says which of several servers a login accepts.
+type target uint8
+
+const (
+	writableServer target = iota
+	anyServer
+)
 
 // connect prefers a writable server. Whether another will do is up to the store.
 func (tc *tableConnector) connect(ctx context.Context) (leasetable.Conn, error) {
-	conn, err := tc.login(ctx, true)
+	conn, err := tc.login(ctx, writableServer)
 	if errors.Is(err, errPassedOver) {
-		return tc.login(ctx, false)
+		return tc.login(ctx, anyServer)
 	}
 	return conn, err
 }
 
-func (tc *tableConnector) login(ctx context.Context, writable bool) (leasetable.Conn, error) {
-	config := tc.config.ConnConfig.Copy()
-	if err := callBeforeConnect(ctx, tc.config.BeforeConnect, config); err != nil {
+func (tc *tableConnector) login(ctx context.Context, want target) (leasetable.Conn, error) {
+	config, err := ConfigOf(ctx, tc.config)
+	if err != nil {
 		return nil, err
 	}
-	tc.latest.Store(config.Config.Copy())
-	config.DialFunc, config.LookupFunc = tc.dialer.Dial, tc.dialer.Lookup
+	tc.adopt(&config.Config)
 	config.DefaultQueryExecMode, config.StatementCacheCapacity = pgx.QueryExecModeExec, 256
 	several, err := tc.resolve(ctx, &config.Config)
 	if err != nil {
 		return nil, err
 	}
 	if config.ConnectTimeout == 0 {
-		if config.ConnectTimeout = callbackTimeout; several {
+		config.ConnectTimeout = callbackTimeout
+		if several {
 			config.ConnectTimeout = leasetable.AddressTimeout
 		}
 	}
-	if several && writable {
+	if several && want == writableServer {
 		passOverReadOnly(&config.Config)
 	}
 	c := &tableConn{beforeClose: tc.config.BeforeClose}
@@ -92,8 +83,8 @@ func (tc *tableConnector) login(ctx context.Context, writable bool) (leasetable.
 	ctx, cancel := context.WithTimeout(ctx, 2*callbackTimeout+config.ConnectTimeout) // for the lookup and the hooks too
 	defer cancel()
 	return await.Call(ctx, func() (_ leasetable.Conn, err error) {
-		if c.conn, err = pgx.ConnectConfig(context.WithValue(ctx, tableLoginKey{}, true), config); err != nil {
-			return nil, errclass.PostgresLogin(err)
+		if c.conn, err = pgx.ConnectConfig(forLogin(ctx), config); err != nil {
+			return nil, loginError(err)
 		}
 		if tc.config.AfterConnect != nil {
 			if err := tc.config.AfterConnect(ctx, c.conn); err != nil {
@@ -107,9 +98,9 @@ func (tc *tableConnector) login(ctx context.Context, writable bool) (leasetable.
 
 // resolve reports whether there are several addresses to choose from.
 func (tc *tableConnector) resolve(ctx context.Context, c *pgconn.Config) (several bool, err error) {
-	several = slices.ContainsFunc(c.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != c.Host || f.Port != c.Port })
-	if network, _ := pgconn.NetworkAddress(c.Host, c.Port); several || network == "unix" {
-		return several, nil
+	servers := serversOf(c)
+	if len(servers) > 1 || servers[0].isUnixSocket() {
+		return len(servers) > 1, nil
 	}
 	addrs, err := tc.dialer.Lookup(ctx, c.Host)
 	if err != nil {
@@ -117,27 +108,6 @@ func (tc *tableConnector) resolve(ctx context.Context, c *pgconn.Config) (severa
 	}
 	c.LookupFunc = func(context.Context, string) ([]string, error) { return addrs, nil }
 	return len(addrs) > 1, nil
-}
-
-// passOverReadOnly makes pgx go on to the next address after a read-only server. Its own check
-// trusts the session, which a pooler may have opened before a switchover.
-func passOverReadOnly(c *pgconn.Config) {
-	validate := c.ValidateConnect
-	c.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		if validate != nil {
-			if err := validate(ctx, conn); err != nil {
-				return err
-			}
-		}
-		row, err := queryRow(ctx, conn, "SELECT 1 WHERE "+leasetable.PostgresReadOnly+" OR "+leasetable.PostgresReadOnlyByCatalog)
-		switch {
-		case len(row) > 0:
-			return errPassedOver
-		case isUnusable(err):
-			return nil
-		}
-		return err
-	}
 }
 
 // tableConn implements [leasetable.Conn].
@@ -154,12 +124,9 @@ type tableConn struct {
 func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 	var direct atomic.Bool
 	dial, afterConnect := config.DialFunc, config.AfterConnect
-	config.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		switch {
-		case ctx.Value(tableLoginKey{}) != nil:
-			return dial(ctx, network, addr)
-		case !direct.Load():
-			return nil, errNoCancel
+	config.DialFunc = splitDial(dial, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if !direct.Load() {
+			return nil, ErrNoCancel
 		}
 		ctx, cancel := context.WithTimeout(ctx, cancelTimeout)
 		defer cancel()
@@ -168,11 +135,11 @@ func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 			_ = conn.SetDeadline(time.Now().Add(cancelTimeout)) // without one, pgx's own applies
 		}
 		return conn, err
-	}
+	})
 	config.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		ctx, cancel := context.WithTimeout(ctx, callbackTimeout)
 		defer cancel()
-		row, err := queryRow(ctx, conn, fmt.Sprintf("SELECT %s WHERE pg_backend_pid() = %d", indexPlans, conn.PID()))
+		row, err := QueryRow(ctx, conn, fmt.Sprintf("SELECT %s WHERE pg_backend_pid() = %d", indexPlans, conn.PID()))
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,179 @@
+package pgconnect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/interlock-go/lock/internal/storekit/dialer"
+)
+
+// addressTimeout limits a Connector's login at one address if connect_timeout is not set.
+const addressTimeout = 5 * time.Second
+
+// ErrSkipped is the error for an address that is left out on purpose.
+var ErrSkipped = errors.New("address skipped")
+
+// Connector logs in at the first suitable server: one that meets target_session_attrs, or else the
+// primary if there are several. It is safe for concurrent use.
+type Connector struct {
+	*transport
+	config func(context.Context) (*pgconn.Config, error)
+	opened atomic.Bool
+
+	mu       sync.Mutex
+	lastAddr string // the address of the last connection, if there are several
+}
+
+// Options are the settings of one connection. All are optional.
+type Options struct {
+	ApplicationName string // unless the user has set one
+	KeepAlive       net.KeepAliveConfig
+	OnlyAddr        string                                 // if set, the only address to try
+	AllowCancel     bool                                   // for statements that may wait for long: see ErrNoCancel
+	OnNotice        pgconn.NoticeHandler                   // replaces the user's
+	OnDial          func(addr string)                      // called before each attempt
+	OnLogin         func(addr string)                      // called after a login, even at an unsuitable server
+	Validate        func(context.Context, Candidate) error // after an error the next server is tried
+}
+
+// Candidate is a connection to a suitable server.
+type Candidate struct {
+	Conn   *pgconn.PgConn
+	Socket net.Conn // the dialer's, below TLS
+	Addr   string   // the address that was dialled
+	// Writable is set if the server was chosen by its state, and is writable. It continues a WHERE
+	// clause, with which a later statement checks that again.
+	Writable string
+}
+
+// New returns a Connector, which must be closed. config returns a new value for each login.
+func New(config func(context.Context) (*pgconn.Config, error)) *Connector {
+	return &Connector{transport: newTransport(), config: config}
+}
+
+// Dialer returns the dialer of all connections.
+func (c *Connector) Dialer() *dialer.Dialer { return c.dialer }
+
+// MarkOpened tells c that the store has opened, so that a slow name no longer holds up the others.
+func (c *Connector) MarkOpened() { c.opened.Store(true) }
+
+// Close ends the work in the background. It leaves the connections open.
+func (c *Connector) Close() { c.dialer.Close() }
+
+// Connect first tries the last suitable server, since a silent one costs time, and then all in order.
+func (c *Connector) Connect(ctx context.Context, o Options) (*pgconn.PgConn, error) {
+	c.mu.Lock()
+	last := c.lastAddr
+	c.mu.Unlock()
+	if last != "" && o.OnlyAddr == "" {
+		again := o
+		again.OnlyAddr = last
+		if conn, err := c.ConnectInOrder(ctx, again); err == nil {
+			return conn, nil
+		}
+	}
+	conn, err := c.ConnectInOrder(ctx, o)
+	return conn, loginError(err)
+}
+
+// ConnectInOrder tries the servers as a new process would. Its error has all attempts.
+func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgConn, error) {
+	config, err := c.config(ctx)
+	if err != nil {
+		return nil, err
+	}
+	config.OnNotice = o.OnNotice
+	if config.RuntimeParams["application_name"] == "" {
+		config.RuntimeParams["application_name"] = o.ApplicationName
+	}
+	config.DialFunc = withKeepAlive(config.DialFunc, o.KeepAlive)
+	servers, userLookup := serversOf(config), config.LookupFunc
+	c.adopt(config)
+
+	answers := c.lookUpAll(ctx, servers, userLookup)
+	addresses := answers.countAddresses(servers)
+	config.LookupFunc = answers.lookup
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, addressTimeout)
+	if end, ok := ctx.Deadline(); ok { // a silent server must leave time for the next
+		config.ConnectTimeout = max(min(config.ConnectTimeout, time.Until(end)/time.Duration(addresses)), time.Millisecond)
+	}
+
+	l := &login{Options: o, dial: config.DialFunc, suitable: config.ValidateConnect}
+	if l.suitable == nil && len(servers) > 1 {
+		l.suitable = pgconn.ValidateConnectTargetSessionAttrsPrimary
+	}
+	config.DialFunc, config.ValidateConnect = splitDial(l.dialServer, l.dialCancel), l.validate
+	conn, err := pgconn.ConnectConfig(forLogin(ctx), config)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case err == nil && addresses > 1:
+		c.lastAddr = l.current.Addr
+	case err == nil, o.OnlyAddr != "":
+		c.lastAddr = ""
+	}
+	return conn, err
+}
+
+func withKeepAlive(dial pgconn.DialFunc, keepAlive net.KeepAliveConfig) pgconn.DialFunc {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if tcp, ok := conn.(*net.TCPConn); ok && err == nil {
+			_ = tcp.SetKeepAliveConfig(keepAlive)
+		}
+		return conn, err
+	}
+}
+
+// login follows pgx from one address to the next.
+type login struct {
+	Options
+	dial     pgconn.DialFunc
+	suitable pgconn.ValidateConnectFunc // nil if any server will do
+	current  Candidate
+}
+
+func (l *login) dialServer(ctx context.Context, network, addr string) (net.Conn, error) {
+	if l.OnlyAddr != "" && l.OnlyAddr != addr {
+		return nil, ErrSkipped
+	}
+	if l.OnDial != nil {
+		l.OnDial(addr)
+	}
+	socket, err := l.dial(ctx, network, addr)
+	l.current = Candidate{Socket: socket, Addr: addr}
+	return socket, err
+}
+
+func (l *login) dialCancel(ctx context.Context, network, addr string) (net.Conn, error) {
+	if !l.AllowCancel {
+		return nil, ErrNoCancel
+	}
+	return l.dial(ctx, network, addr)
+}
+
+func (l *login) validate(ctx context.Context, conn *pgconn.PgConn) error {
+	l.current.Conn = conn
+	if l.OnLogin != nil {
+		l.OnLogin(l.current.Addr)
+	}
+	if l.suitable != nil {
+		writable, err := checkSuitable(ctx, conn, l.suitable)
+		if err != nil && !errors.As(err, new(*pgconn.NotPreferredError)) { // prefer-standby returns that for a primary
+			return err
+		}
+		l.current.Writable = writable
+	}
+	if l.Validate == nil {
+		return nil
+	}
+	return l.Validate(ctx, l.current)
+}

@@ -1,0 +1,41 @@
+package pgconnect
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// QueryRow sends statements, and returns the first row of the last one.
+func QueryRow(ctx context.Context, pg *pgconn.PgConn, sql string) ([][]byte, error) {
+	all, err := pg.Exec(ctx, sql).ReadAll()
+	if err != nil || len(all) == 0 || len(all[len(all)-1].Rows) == 0 {
+		return nil, err
+	}
+	return all[len(all)-1].Rows[0], nil
+}
+
+// Query sends a statement, and returns its rows as text.
+func Query(ctx context.Context, c *pgconn.PgConn, sql string, params ...string) (rows [][]string, err error) {
+	values := make([][]byte, len(params))
+	for i, p := range params {
+		values[i] = []byte(p)
+	}
+	res := c.ExecParams(ctx, sql, values, nil, nil, nil).Read()
+	for _, r := range res.Rows {
+		row := make([]string, len(r))
+		for i, v := range r {
+			row[i] = string(v)
+		}
+		rows = append(rows, row)
+	}
+	return rows, res.Err
+}
+
+// Close closes a connection, and waits at most a second for that.
+func Close(pg *pgconn.PgConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = pg.Close(ctx)
+}
