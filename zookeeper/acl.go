@@ -14,6 +14,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // ZooKeeper does not pass a node's ACL on to its children. The store copies it, so that
@@ -58,10 +59,7 @@ func (o *Options) grantsAll(a zk.ACL) bool {
 // childACL returns the ACL for a child of node, and whether this client has all
 // permissions on node. After an error, the ACL is the creator's.
 func (s *session) childACL(ctx context.Context, node string) (_ []zk.ACL, hasAll bool, _ error) {
-	acl, err := request[[]zk.ACL](func(c *zk.Conn) ([]zk.ACL, error) {
-		acl, _, err := c.GetACL(node)
-		return acl, err
-	}).do(ctx, s)
+	acl, err := s.GetACL(ctx, node)
 	// Without the admin permission, the servers show x in place of each digest.
 	masked := func(a zk.ACL) bool { return a.Scheme == "digest" && strings.HasSuffix(a.ID, ":x") }
 	acl = slices.DeleteFunc(acl, masked)
@@ -101,11 +99,11 @@ func (s *session) nodeACL(ctx context.Context) []zk.ACL {
 // changes nothing: they check a write's permission first, and then refuse its version.
 func (s *session) checkLogin(ctx context.Context) error {
 	prefix := s.st.o.Prefix
-	_, err := request[*zk.Stat](func(c *zk.Conn) (*zk.Stat, error) { return c.Set(prefix, nil, math.MinInt32) }).do(ctx, s)
+	err := s.Set(ctx, prefix, nil, math.MinInt32)
 	if errors.Is(err, zk.ErrBadVersion) || errors.Is(err, zk.ErrNoNode) {
 		return nil
 	}
-	return classifyError(err, prefix)
+	return zkclient.Classify(err, prefix)
 }
 
 // classifyDenial makes a denial temporary if the client has all permissions on the prefix.
@@ -116,7 +114,7 @@ func (p *claimState) classifyDenial(ctx context.Context, err error) error {
 	}
 	prefix := p.s.st.o.Prefix
 	switch _, hasAll, readErr := p.s.childACL(ctx, prefix); {
-	case !answered(readErr):
+	case !zkclient.Answered(readErr):
 		return readErr
 	case hasAll:
 		return fmt.Errorf("%w: %s is in use with an ACL that excludes this user: wait, or apply the ACL of %s with setAcl -R: %w",
@@ -128,34 +126,44 @@ func (p *claimState) classifyDenial(ctx context.Context, err error) error {
 // makePath creates a node with acl, and its missing parents with the ACL of the nearest one
 // that exists: other applications may need them too. Several clients may do so at once.
 func (s *session) makePath(ctx context.Context, node string, acl []zk.ACL) error {
-	create := request[string](func(c *zk.Conn) (string, error) { return c.Create(node, []byte{}, zk.FlagPersistent, acl) })
-	_, err := create.do(ctx, s)
+	_, err := s.Create(ctx, node, "", zk.FlagPersistent, acl)
 	if errors.Is(err, zk.ErrNoNode) {
 		if err = s.makeParent(ctx, node); err != nil {
 			return err
 		}
-		_, err = create.do(ctx, s)
+		_, err = s.Create(ctx, node, "", zk.FlagPersistent, acl)
 	}
 	if err == nil || errors.Is(err, zk.ErrNodeExists) {
 		return nil
 	}
 	if errors.Is(err, zk.ErrNoAuth) {
 		// The node may exist, and only its parent be forbidden.
-		if _, serr := s.stat(ctx, node); serr == nil || !answered(serr) {
+		if _, serr := s.Stat(ctx, node); serr == nil || !zkclient.Answered(serr) {
 			return serr
 		}
 	}
-	return classifyError(err, node)
+	return zkclient.Classify(err, node)
 }
 
 func (s *session) makeParent(ctx context.Context, node string) error {
 	parent := path.Dir(node)
 	for above := path.Dir(parent); ; above = path.Dir(above) {
 		switch acl, _, err := s.childACL(ctx, above); {
-		case !answered(err):
+		case !zkclient.Answered(err):
 			return err
 		case !errors.Is(err, zk.ErrNoNode) || above == "/":
 			return s.makePath(ctx, parent, acl)
 		}
 	}
+}
+
+// makePrefix creates the prefix unless it exists, and pins it.
+func (s *session) makePrefix(ctx context.Context) error {
+	if err := s.makePath(ctx, s.st.o.Prefix, s.st.o.ownACL()); err != nil {
+		return err
+	}
+	if err := s.PinPrefix(ctx); !zkclient.Answered(err) {
+		return err
+	}
+	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // predecessors has the nodes that were before a node when it was created, with the rank of each.
@@ -75,14 +76,14 @@ func (f predecessors) first() (first string) {
 func (p *claimState) readQueue(ctx context.Context) (found bool, err error) {
 	names, err := p.listQueue(ctx)
 	if err != nil {
-		return false, classifyError(err, p.parent)
+		return false, zkclient.Classify(err, p.parent)
 	}
 	return p.updatePredecessors(ctx, names)
 }
 
 // listQueue returns the names in the queue. A missing queue has none.
 func (p *claimState) listQueue(ctx context.Context) ([]string, error) {
-	names, err := p.s.children(ctx, p.parent)
+	names, err := p.s.Children(ctx, p.parent)
 	if errors.Is(err, zk.ErrNoNode) {
 		return nil, nil
 	}
@@ -104,13 +105,9 @@ func (p *claimState) updatePredecessors(ctx context.Context, names []string) (fo
 		return true, nil
 	}
 	before, unsure := splitBySequence(names, own)
-	paths := make([]string, len(unsure))
-	for i, name := range unsure {
-		paths[i] = p.parent + "/" + name
-	}
-	stats, err := p.s.stats(ctx, paths)
+	stats, err := p.s.StatAll(ctx, childPaths(p.parent, unsure))
 	if err != nil {
-		return false, classifyError(err, p.parent)
+		return false, zkclient.Classify(err, p.parent)
 	}
 	p.predecessors = make(predecessors)
 	for _, name := range before {
@@ -119,7 +116,7 @@ func (p *claimState) updatePredecessors(ctx context.Context, names []string) (fo
 	}
 	for i, name := range unsure {
 		if p.behind(stats[i]) {
-			p.predecessors[name] = stats[i].created
+			p.predecessors[name] = stats[i].Czxid
 		}
 	}
 	return true, nil
@@ -127,8 +124,8 @@ func (p *claimState) updatePredecessors(ctx context.Context, names []string) (fo
 
 // behind reports whether the claim's node has to wait for another one. A node that is not
 // ephemeral belongs to another program, and blocks nobody.
-func (p *claimState) behind(other stat) bool {
-	return other.created != 0 && other.created < p.zxid && other.ephemeral()
+func (p *claimState) behind(other zkclient.Stat) bool {
+	return other.Czxid != 0 && other.Czxid < p.zxid && other.Ephemeral()
 }
 
 // isHeld reports whether another claim has the lock, and sets the answer to Held if so.
@@ -139,7 +136,7 @@ func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, er
 		return false, err
 	}
 	// The server may lag, and the lock be free. It catches up before it answers the next read.
-	caughtUp, err := syncPath(p.parent).begin(ctx, p.s, nil)
+	caughtUp, err := p.s.BeginSync(ctx, p.parent)
 	if err != nil {
 		return false, err
 	}
@@ -149,7 +146,7 @@ func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, er
 	if err == nil {
 		held, err = p.holder(ctx, c, all)
 	}
-	if _, err := caughtUp.await(ctx, p.s); err != nil {
+	if _, err := caughtUp.Await(ctx); err != nil {
 		return false, err
 	}
 	return held, err
@@ -157,7 +154,7 @@ func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, er
 
 // blockers returns the nodes in the queue, or none if the claim would fit beside them.
 func (p *claimState) blockers(ctx context.Context) (predecessors, error) {
-	names, err := p.s.children(ctx, p.parent)
+	names, err := p.s.Children(ctx, p.parent)
 	if err != nil {
 		return nil, err
 	}
@@ -178,11 +175,11 @@ func (p *claimState) blockers(ctx context.Context) (predecessors, error) {
 func (p *claimState) holder(ctx context.Context, c *driver.Claim, all predecessors) (bool, error) {
 	for len(all) > 0 {
 		first := all.first()
-		node, err := p.s.get(ctx, p.parent+"/"+first)
+		node, err := p.s.Get(ctx, p.parent+"/"+first)
 		switch {
 		case err != nil && !errors.Is(err, zk.ErrNoNode):
 			return false, err
-		case err == nil && node.ephemeral():
+		case err == nil && node.Ephemeral():
 			c.State = driver.Held
 			describe(c, node)
 			return true, nil

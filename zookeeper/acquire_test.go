@@ -12,7 +12,9 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/zookeeper/internal/wire"
 )
 
 // requestLog is a proxy that records the requests about one queue. It holds a create or a sync back
@@ -56,15 +58,15 @@ func (r *requestLog) serve(client net.Conn, addr string) {
 	}()
 	var out bytes.Buffer
 	for hold := false; ; {
-		request, err := readFrame(client)
+		request, err := wire.ReadFrame(client)
 		if err != nil {
 			return
 		}
-		out.Write(frame(request.p))
-		if bytes.Contains(request.p, []byte(r.queue)) {
-			_, op := request.int(), request.int()
+		out.Write(frame(request.Rest))
+		if bytes.Contains(request.Rest, []byte(r.queue)) {
+			_, op := request.Int(), request.Int()
 			r.add(op)
-			hold = op == opCreate2 || op == opSync
+			hold = op == wire.OpCreate2 || op == wire.OpSync
 		}
 		if !hold {
 			_, _ = out.WriteTo(server) // the copy above meets the error too
@@ -76,10 +78,10 @@ func (r *requestLog) add(op int32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ops = append(r.ops, map[int32]string{
-		opCreate2: "create", opDelete: "delete", opExists: "stat", opGetData: "get", opSync: "sync",
-		opChildren: "list", opMulti: "multi", opRemoveWatches: "unwatch",
+		wire.OpCreate2: "create", wire.OpDelete: "delete", wire.OpExists: "stat", wire.OpGetData: "get", wire.OpSync: "sync",
+		wire.OpChildren: "list", wire.OpMulti: "multi", wire.OpRemoveWatches: "unwatch",
 	}[op])
-	if op == opSync && r.onSync != nil {
+	if op == wire.OpSync && r.onSync != nil {
 		r.onSync()
 	}
 }
@@ -106,7 +108,7 @@ func wantHeld(t *testing.T, c *expect.Claim) {
 func wake(t *testing.T, st *store, c *expect.Claim) {
 	t.Helper()
 	select {
-	case <-stateOf(c).ahead.fired:
+	case <-stateOf(c).ahead.Fired():
 	case <-expect.Context(t).Done():
 		t.Fatal("the watch did not fire")
 	}
@@ -197,7 +199,7 @@ func TestTake_WokenWhileAnotherHolds_Waits(t *testing.T) {
 	z, o := sharedServer(t)
 	st, admin := storeOn(t, z.Addrs(), o), admin(t, z)
 	for _, wait := range []string{"short", "long"} {
-		queued := func(t *testing.T) *expect.Claim {
+		queued := func(t *testing.T, st *store) *expect.Claim {
 			t.Helper()
 			c := waiting(st, t.Name())
 			wantHeld(t, c)
@@ -207,20 +209,26 @@ func TestTake_WokenWhileAnotherHolds_Waits(t *testing.T) {
 			return c
 		}
 		t.Run(wait+" wait, the holder's node is written", func(t *testing.T) {
-			holder, c := taken(t, st, t.Name()), queued(t)
+			holder, c := taken(t, st, t.Name()), queued(t, st)
 			_, err := admin.Set(stateOf(holder).node, nil, anyVersion)
 			must(t, err)
 			wake(t, st, c)
 			wantHeld(t, c)
 		})
 		t.Run(wait+" wait, the connection stalls", func(t *testing.T) {
-			_, c := taken(t, st, t.Name()), queued(t)
-			stateOf(c).ahead.l.wakeWatchers()
-			wake(t, st, c)
+			t.Parallel()
+			network := proxyTo(t, z)
+			listener := proxyAt(t, "127.0.0.1:0", network.Addr())
+			stalled := storeOn(t, []string{listener.Addr()}, o)
+			_, c := taken(t, st, t.Name()), queued(t, stalled)
+			listener.SetMode(faultproxy.Refuse) // so that the connection is not replaced
+			network.SetMode(faultproxy.HoldRequests)
+			wake(t, stalled, c)
+			network.SetMode(faultproxy.Pass)
 			wantHeld(t, c)
 		})
 		t.Run(wait+" wait, a read fails", func(t *testing.T) {
-			_, c := taken(t, st, t.Name()), queued(t)
+			_, c := taken(t, st, t.Name()), queued(t, st)
 			ended, cancel := context.WithCancel(t.Context())
 			cancel()
 			if err := c.Take(ended); !errors.Is(err, context.Canceled) {
@@ -229,13 +237,13 @@ func TestTake_WokenWhileAnotherHolds_Waits(t *testing.T) {
 			wantHeld(t, c)
 		})
 		t.Run(wait+" wait, the waiter before it gives up", func(t *testing.T) {
-			_, before, c := taken(t, st, t.Name()), queued(t), queued(t)
+			_, before, c := taken(t, st, t.Name()), queued(t, st), queued(t, st)
 			must(t, before.Free(expect.Context(t)))
 			wake(t, st, c)
 			wantHeld(t, c)
 		})
 		t.Run(wait+" wait, its own node is gone", func(t *testing.T) {
-			holder, c := taken(t, st, t.Name()), queued(t)
+			holder, c := taken(t, st, t.Name()), queued(t, st)
 			must(t, admin.Delete(stateOf(c).node, anyVersion))
 			must(t, holder.Free(expect.Context(t)))
 			taken(t, st, t.Name())

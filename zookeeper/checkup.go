@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // report collects the findings of a Checkup.
@@ -39,53 +40,52 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			continue
 		}
 		const why = "separate ensembles each grant the same lock"
-		if err := st.checkSameEnsemble(ctx, serving[0], e); errors.Is(err, errSeparate) {
+		if err := st.client.CheckSameEnsemble(ctx, serving[0], e); errors.Is(err, zkclient.ErrSeparate) {
 			r.found(true, err.Error(), why, "list only the servers of one ensemble")
 		} else if err != nil {
 			r.unchecked(fmt.Sprintf("whether %v and %v are in one ensemble: %v", serving[0], e, err), why, "compare the server.N lines of their zoo.cfg")
 		}
 	}
 	err := st.withSession(ctx, func(s *session) error {
-		switch _, err := s.get(ctx, st.o.Prefix); {
-		case errors.Is(err, errAuthRequired):
+		switch _, err := s.Get(ctx, st.o.Prefix); {
+		case errors.Is(err, zkclient.ErrAuthRequired):
 			return err
 		case errors.Is(err, zk.ErrNoAuth):
 			r.unchecked(st.o.Prefix+": read permission denied", "taking a lock needs all permissions on the prefix", "run doctor with the user and password of the application")
 		}
-		if config, err := s.get(ctx, configPath); err != nil {
+		if config, err := s.Get(ctx, zkclient.ConfigPath); err != nil {
 			r.unchecked("the number of servers", "fewer than three do not survive the loss of one", "count the server.N lines in zoo.cfg")
-		} else if finding, single := st.singlePointOfFailure(config.data); single {
+		} else if finding, single := st.singlePointOfFailure(config.Data); single {
 			r = append(r, finding)
 		}
-		trip, err := checkup.Trip(func() error { return s.sync(ctx, st.o.Prefix) })
+		trip, err := checkup.Trip(func() error { return s.Sync(ctx, st.o.Prefix) })
 		r = append(r, checkup.Slow(trip, lock.DefaultTTL)...)
 		return err
 	})
-	return r, classifyError(err, st.o.Prefix)
+	return r, zkclient.Classify(err, st.o.Prefix)
 }
 
 // checkServers returns the servers that serve clients, and reports the others.
-func (st *store) checkServers(ctx context.Context, r *report) (serving []endpoint) {
+func (st *store) checkServers(ctx context.Context, r *report) (serving []zkclient.Endpoint) {
 	const why = "after one more failure there may be no quorum, and then no lock can be taken or renewed"
-	for _, name := range st.servers {
-		if len(st.dialer.Addrs(name)) == 0 {
-			r.found(false, name+" does not resolve", why, "correct the name or its DNS record")
-		}
+	for _, name := range st.client.Unresolved() {
+		r.found(false, name+" does not resolve", why, "correct the name or its DNS record")
 	}
-	all := st.endpoints()
+	all := st.client.Endpoints()
 	errs := make([]error, len(all))
 	for i, e := range all {
-		switch srvr, err := st.fourLetterCommand(ctx, e, "srvr"); {
+		isServing, err := st.client.IsServing(ctx, e)
+		switch {
 		case err != nil:
 			errs[i] = err
-		case strings.Contains(srvr, srvrNotServing), strings.Contains(srvr, srvrReadOnly):
+		case !isServing:
 			r.found(true, e.String()+" is not serving requests", "a server without a quorum cannot grant or renew locks", "start the other servers and check the network between them")
 		default:
 			serving = append(serving, e)
 		}
 	}
 	for i, e := range all {
-		if errs[i] != nil && !slices.ContainsFunc(serving, e.isDualStackOf) {
+		if errs[i] != nil && !slices.ContainsFunc(serving, e.IsDualStackOf) {
 			r.found(false, fmt.Sprintf("%v is unreachable: %v", e, errs[i]), why, "start it, or check the network between this host and the server")
 		}
 	}
@@ -93,8 +93,8 @@ func (st *store) checkServers(ctx context.Context, r *report) (serving []endpoin
 }
 
 // checkSettings needs the command conf, which the default whitelist lacks.
-func (st *store) checkSettings(ctx context.Context, e endpoint, r *report) {
-	conf, err := st.fourLetterCommand(ctx, e, "conf")
+func (st *store) checkSettings(ctx context.Context, e zkclient.Endpoint, r *report) {
+	conf, err := st.client.FourLetterCommand(ctx, e, "conf")
 	if err != nil || !strings.Contains(conf, "tickTime=") {
 		r.unchecked(e.String()+": tickTime and maxClientCnxns, because the conf command is unavailable",
 			fmt.Sprintf("a tickTime above %v can give a lock two holders", st.o.Tick),
@@ -113,4 +113,24 @@ func (st *store) checkSettings(ctx context.Context, e endpoint, r *report) {
 	if most := number("maxClientCnxns"); 0 < most && most < 100 {
 		r.found(false, fmt.Sprintf("%v: maxClientCnxns allows only %d connections from one host", e, most), "each process needs one connection for each TTL in use, and further ones are refused", "set maxClientCnxns=1000 in its zoo.cfg and restart it")
 	}
+}
+
+// singlePointOfFailure reports whether the loss of one server can end all locks. config is the
+// data of ConfigPath, with a line "server.1=host:2888:3888:participant;…" for each server.
+func (st *store) singlePointOfFailure(config string) (checkup.Finding, bool) {
+	const why = "while that server is down no lock can be acquired or renewed"
+	switch voters, all := strings.Count(config, ":participant"), st.client.Endpoints(); {
+	case voters <= 1:
+		return checkup.Finding{What: "there is only one server", Why: why, Mend: "run an ensemble of three servers"}, true
+	case voters == 2:
+		return checkup.Finding{What: "there are only two voting servers", Why: "while either is down no lock can be acquired or renewed", Mend: "add a third server"}, true
+	case len(all) == 1 && (hasMemberAt(config, all[0].Name) || hasMemberAt(config, all[0].Addr)): // else it may be a load balancer
+		return checkup.Finding{What: "only one server of the ensemble is listed", Why: why, Mend: "list all servers"}, true
+	}
+	return checkup.Finding{}, false
+}
+
+// hasMemberAt reports whether config has a server on the host of addr.
+func hasMemberAt(config, addr string) bool {
+	return strings.Contains(config, "="+addr[:strings.LastIndexByte(addr, ':')+1])
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // claimState is a claim's node in one session. Once the claim is granted, only free changes the
@@ -19,12 +20,12 @@ type claimState struct {
 	lost   func(error)
 	left   sync.Once
 
-	node         string       // its path; if empty there is none, or perhaps one if inDoubt is set
-	data         string       // its content
-	zxid         int64        // of the node's creation
-	predecessors predecessors // the claims before it; nil if not known yet
-	ahead        *watcher     // the watch that the claim waits for; nil before the first wait
-	inDoubt      bool         // a request to create or delete the node had no answer
+	node         string            // its path; if empty there is none, or perhaps one if inDoubt is set
+	data         string            // its content
+	zxid         int64             // of the node's creation
+	predecessors predecessors      // the claims before it; nil if not known yet
+	ahead        *zkclient.Watcher // the watch that the claim waits for; nil before the first wait
+	inDoubt      bool              // a request to create or delete the node had no answer
 	turn         turn
 	slot         int // its slot number, if the lock has slots
 
@@ -38,7 +39,7 @@ type claimState struct {
 // gets a new state in the session of its TTL.
 func (st *store) enter(ctx context.Context, c *driver.Claim) (*claimState, error) {
 	old, _ := c.Data.(*claimState)
-	if old != nil && !old.s.gone() {
+	if old != nil && !old.s.Expired() {
 		return old, nil
 	}
 	parent := st.queue(c.Name)

@@ -59,7 +59,7 @@ func TestTokensGrow_Long(t *testing.T) {
 		return c
 	}
 	expect.Free(t, take("the start"))
-	stateOf(take("a release")).s.finish(errClosed) // its time-out ends it
+	stateOf(take("a release")).s.disconnect() // its time-out ends it
 	expect.Free(t, take("an expiry"))
 	within(t, waitLimit, "the parent is removed", func() bool {
 		found, _, err := c.Exists("/interlock/n~")

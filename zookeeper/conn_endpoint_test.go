@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // lockerByName returns a Locker on a host name that resolves to addrs().
@@ -60,7 +61,7 @@ func TestNameMoves_Long(t *testing.T) {
 	must(t, err)
 
 	addr.Store(new(liar(t, func() []byte { return frame(nil) }, nil))) // it accepts connections, but no session
-	time.Sleep(dialer.LookupInterval + dialer.LeaveAfter + probeTimeout)
+	time.Sleep(dialer.LookupInterval + dialer.LeaveAfter + zkclient.ProbeTimeout)
 	must(t, h.Confirm(t.Context()))
 
 	same := proxyTo(t, z)
@@ -70,7 +71,7 @@ func TestNameMoves_Long(t *testing.T) {
 	})
 
 	addr.Store(new(separate.Addrs()[0]))
-	time.Sleep(dialer.LookupInterval + dialer.LeaveAfter + probeTimeout)
+	time.Sleep(dialer.LookupInterval + dialer.LeaveAfter + zkclient.ProbeTimeout)
 	must(t, h.Confirm(t.Context()))
 	must(t, z.Kill())
 	within(t, time.Minute, "the lock is lost", func() bool { return h.Err() != nil })

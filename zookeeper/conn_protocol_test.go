@@ -19,6 +19,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/zookeeper/internal/wire"
 )
 
 // frame is bytes with their length before them.
@@ -63,11 +64,11 @@ func liar(t *testing.T, greet func() []byte, answer func(xid, op int32) []byte) 
 					continue // a ping, or a server that only greets
 				}
 				if reply = answer(xid, op); reply == nil {
-					body := packet{}.text("/interlock")
-					if op == opGetACL {
-						body = packet{}.int(0)
+					body := wire.Packet{}.Text("/interlock")
+					if op == wire.OpGetACL {
+						body = wire.Packet{}.Int(0)
 					}
-					reply = frame(slices.Concat(ints(xid, 0, 1, 0), body, make([]byte, statSize)))
+					reply = frame(slices.Concat(ints(xid, 0, 1, 0), body, make([]byte, wire.StatSize)))
 				}
 			}
 			if _, err := conn.Write(reply); err != nil {
@@ -171,7 +172,7 @@ func TestServerTalksNonsense(t *testing.T) {
 			if late {
 				name += ", later"
 				answer = func(xid, op int32) []byte {
-					if op != opMulti && op != opCreate2 {
+					if op != wire.OpMulti && op != wire.OpCreate2 {
 						return nil
 					}
 					return c.answer(xid, op)
@@ -211,40 +212,24 @@ func nonsense(t *testing.T, greet func() []byte, answer func(xid, op int32) []by
 	}
 }
 
-// Reading an answer with random content never panics.
-func TestAnswersOfAnything(t *testing.T) {
-	random := rand.New(rand.NewPCG(2, 3))
-	for range 100_000 {
-		p := make([]byte, random.IntN(120))
-		for i := range p {
-			if random.IntN(3) == 0 { // most lengths are short then
-				p[i] = byte(random.Uint32())
-			}
-		}
-		for _, op := range []int32{opChildren, opGetData, opGetACL, opCreate2, opMulti} {
-			(&decoder{p: p}).validate(op)
-		}
-	}
-}
-
 // The connection changes while a try looks at the queue. The next server may lag, and still
 // have the node of a lock that the caller has released.
 func TestTryWhileTheConnectionChanges(t *testing.T) {
 	t.Parallel()
-	stat := func(owner int64, children int32) packet {
-		return packet{}.long(5).long(5).long(0).long(0).int(0, 0, 0).long(owner).int(0, children).long(5)
+	stat := func(owner int64, children int32) wire.Packet {
+		return wire.Packet{}.Long(5).Long(5).Long(0).Long(0).Int(0, 0, 0).Long(owner).Int(0, children).Long(5)
 	}
 	addr := liar(t, func() []byte { return proper }, func(xid, op int32) []byte {
-		ok := packet(ints(xid, 0, 1, 0))
+		ok := wire.Packet(ints(xid, 0, 1, 0))
 		switch op {
-		case opExists:
+		case wire.OpExists:
 			return frame(append(ok, stat(0, 1)...))
-		case opSync:
-			return append(frame(ok.text("/interlock")), frame(nil)...) // the second frame breaks the connection
-		case opChildren:
-			return frame(append(ok.int(1).text(seatOf("A")+"~0000000001"), stat(0, 1)...))
-		case opGetData:
-			return frame(append(ok.text("4000 old"), stat(7, 0)...))
+		case wire.OpSync:
+			return append(frame(ok.Text("/interlock")), frame(nil)...) // the second frame breaks the connection
+		case wire.OpChildren:
+			return frame(append(ok.Int(1).Text(seatOf("A")+"~0000000001"), stat(0, 1)...))
+		case wire.OpGetData:
+			return frame(append(ok.Text("4000 old"), stat(7, 0)...))
 		}
 		return nil
 	})

@@ -55,23 +55,3 @@ func TestConfirm_StallWithoutNewConnections_LockIsKept(t *testing.T) {
 		})
 	}
 }
-
-func TestRequest_CallerGivesUpInAStall_IsNotSent(t *testing.T) {
-	t.Parallel()
-	z, o := sharedServer(t)
-	p := proxyTo(t, z)
-	st := storeOn(t, []string{p.Addr()}, o)
-	s := sessionOf(t, st, ttl)
-	l, _ := s.currentConn()
-	p.SetMode(faultproxy.HoldRequests)
-	defer p.SetMode(faultproxy.Pass)
-	within(t, waitLimit, "a request is held back", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
-		_, err := getStat("/").begin(ctx, s, nil)
-		return err != nil
-	})
-	if l.ctx.Err() != nil {
-		t.Error("requests were queued until the connection was closed")
-	}
-}

@@ -17,18 +17,23 @@ func TestWaiterOnASilentConnection(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	ways := []*faultproxy.Proxy{proxyTo(t, z), proxyTo(t, z)}
 	const long = 60 * time.Second
-	l, st := withStore(t, []string{ways[0].Addr(), ways[1].Addr()}, options(z))
+	l := lockerOn(t, []string{ways[0].Addr(), ways[1].Addr()}, options(z))
 	other := lockerOn(t, z.Addrs(), options(z))
 	held, err := other.Acquire(expect.Context(t), "n", lock.TTL(long))
 	must(t, err)
 	waiter := expect.InBackground(t, l, "n", lock.TTL(long))
 	within(t, waitLimit, "one waits", func() bool { return watches(t, z) == 1 })
-	way := ways[0]
-	if ways[1].Addr() == st.preferred.Load().(endpoint).addr {
-		way = ways[1]
-	}
-	before := way.Requests()
-	within(t, 20*time.Second, "the waiter says something", func() bool { return way.Requests() > before })
+	var way *faultproxy.Proxy
+	first, second := ways[0].Requests(), ways[1].Requests()
+	within(t, 20*time.Second, "the waiter says something", func() bool {
+		switch {
+		case ways[0].Requests() > first:
+			way = ways[0]
+		case ways[1].Requests() > second:
+			way = ways[1]
+		}
+		return way != nil
+	})
 	way.SetMode(faultproxy.Blackhole)
 	must(t, held.Release(t.Context()))
 	began := time.Now()

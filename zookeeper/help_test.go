@@ -18,6 +18,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // The servers of these tests have a tick of 200 ms.
@@ -145,7 +146,7 @@ func takeInBackground(ctx context.Context, st *store, c *expect.Claim) <-chan er
 	go func() {
 		err := c.Take(ctx)
 		// Like package lock, it repeats a Take whose answer is late.
-		for (errors.Is(err, expect.ErrHeld) || errors.Is(err, errTimeout) || errors.Is(err, errBroken)) && ctx.Err() == nil {
+		for (errors.Is(err, expect.ErrHeld) || errors.Is(err, zkclient.ErrTimeout) || errors.Is(err, zkclient.ErrBroken)) && ctx.Err() == nil {
 			if errors.Is(err, expect.ErrHeld) {
 				st.Wait(ctx, &c.Claim)
 			}
@@ -187,7 +188,7 @@ func TestFormat(t *testing.T) {
 	st = storeOn(t, z.Addrs(), options(z))
 	c := taken(t, st, "sku:42")
 	names := childrenOf(t, admin, "/interlock/sku:42~")
-	if len(names) != 1 || names[0] != nodeName(c.ID, stateOf(c).s.id, 0)+"0000000000" {
+	if len(names) != 1 || names[0] != nodeName(c.ID, stateOf(c).s.ID(), 0)+"0000000000" {
 		t.Fatalf("the nodes are %q", names)
 	}
 	data, stat, err := admin.Get("/interlock/sku:42~/" + names[0])
@@ -230,3 +231,11 @@ func figureOf(t testing.TB, addr, name string) (n int) {
 	})
 	return n
 }
+
+// disconnect leaves a session to expire after its whole timeout, as a crash does.
+func (s *session) disconnect() { s.Abandon(s.Timeout) }
+
+// silent is a zk.Logger that prints nothing.
+type silent struct{}
+
+func (silent) Printf(string, ...any) {}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // The nodes of a lock, as docs/internals/format.md has them:
@@ -46,6 +47,14 @@ func nodeName(id string, session int64, others int) string {
 
 // baseName returns the last part of a node's path.
 func baseName(path string) string { return path[strings.LastIndexByte(path, '/')+1:] }
+
+func childPaths(parent string, names []string) []string {
+	paths := make([]string, len(names))
+	for i, name := range names {
+		paths[i] = parent + "/" + name
+	}
+	return paths
+}
 
 // othersOf returns how many may hold the lock beside a node's acquisition.
 func othersOf(name string) int {
@@ -96,14 +105,14 @@ func splitBySequence(names []string, own string) (before, unsure []string) {
 }
 
 // describe sets the claim's Holder and Left from the data of the holder's node.
-func describe(c *driver.Claim, holder node) {
-	if ms, owner, ok := strings.Cut(holder.data, " "); ok {
+func describe(c *driver.Claim, holder zkclient.Node) {
+	if ms, owner, ok := strings.Cut(holder.Data, " "); ok {
 		ms, _, _ = strings.Cut(strings.TrimSuffix(ms, revoked), "#")
 		if n, err := strconv.ParseInt(ms, 10, 64); err == nil {
 			c.Holder, c.Left = owner, time.Duration(n)*time.Millisecond
 		}
 	}
-	if holder.isReleased() { // wall clocks may differ, but Left is only information
-		c.Left = max(c.Left-max(time.Since(time.UnixMilli(holder.mtime)), 0), 0)
+	if isReleased(holder.Data) { // wall clocks may differ, but Left is only information
+		c.Left = max(c.Left-max(time.Since(time.UnixMilli(holder.Mtime)), 0), 0)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/clock"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 const (
@@ -23,13 +24,13 @@ const (
 	releaseWrites = 3
 )
 
-func (n node) isReleased() bool { return strings.HasPrefix(n.data, releaseMark) }
+func isReleased(data string) bool { return strings.HasPrefix(data, releaseMark) }
 
 // keep answers a Free with Keep: it marks the node as released, and renews the session.
 func (p *claimState) keep(ctx context.Context, c *driver.Claim) {
 	p.s.keepUntil(p, driver.Now().Add(c.Keep))
-	if err := p.markReleased(ctx, max(c.Keep, c.MinHoldLeft)); err != nil && !p.s.gone() {
-		c.Err = classifyError(err, p.node)
+	if err := p.markReleased(ctx, max(c.Keep, c.MinHoldLeft)); err != nil && !p.s.Expired() {
+		c.Err = zkclient.Classify(err, p.node)
 		return
 	}
 	if p.s.confirm(ctx, []*driver.Claim{c}); c.State == driver.Gone { // perhaps only for its holder, after Break
@@ -46,7 +47,7 @@ func (p *claimState) markReleased(ctx context.Context, keep time.Duration) error
 	data := releaseMark + strconv.FormatInt(keep.Milliseconds(), 10) + strings.TrimLeft(p.data, "0123456789")
 	ops := slices.Repeat([]op{write(p.node, data, anyVersion)}, releaseWrites)
 	ops[0] = write(p.node, data, p.turn.version)
-	_, err := p.s.multi(ctx, ops...)
+	_, err := p.s.Multi(ctx, ops...)
 	// confirm finds out whether the node is gone, revoked, or marked by an earlier attempt.
 	if err != nil && !errors.Is(err, zk.ErrBadVersion) && !errors.Is(err, zk.ErrNoNode) {
 		return err
@@ -75,31 +76,4 @@ func (s *session) neededFor() (longest time.Duration) {
 		longest = max(longest, until.Left(driver.Now()))
 	}
 	return longest + clock.Drift(longest) + slack
-}
-
-// abandon leaves a session with locks to expire. If only MinHold keeps them, it resumes the
-// session once more with the remaining time as its timeout. Should that fail, the locks
-// last for a whole TTL.
-func (s *session) abandon() {
-	if s.neededFor() < s.ttl {
-		// Each follower reports a new session to the leader with its first timeout, within half
-		// a tick. That would undo the shorter one.
-		time.Sleep(s.since.Add(min(s.st.o.Tick/2+500*time.Millisecond, 2*time.Second)).Left(driver.Now()))
-	}
-	l, _ := s.currentConn()
-	s.finish(errClosed)
-	timeout := s.neededFor()
-	if l == nil || timeout >= s.ttl {
-		return
-	}
-	s.st.bg.Go(func() {
-		p, err := s.st.newProbe(s.st.life, l.server)
-		if err != nil {
-			return
-		}
-		defer p.close()
-		if _, err := p.handshake(sessionInfo{id: s.id, password: s.password, timeout: timeout}); err == nil {
-			_, _ = p.call(opPing, nil) // a follower reports the timeout of the last request to the leader
-		}
-	})
 }

@@ -49,7 +49,7 @@ func TestAbandonedSessionEndsWithMinHold_Long(t *testing.T) {
 				must(t, c.Free(t.Context()))
 			}
 		}
-		s.abandon()
+		s.Abandon(s.neededFor)
 	}
 	abandon(z.Addrs()[0], map[string]time.Duration{"held": 0, "beside": time.Second})
 	const keep = 2 * time.Second

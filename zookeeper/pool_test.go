@@ -33,7 +33,7 @@ func TestServerRestartsAfterManyLocksExpire(t *testing.T) {
 		if n > 512<<10 {
 			t.Errorf("a session owns %d bytes of paths", n)
 		}
-		s.finish(errClosed)
+		s.disconnect()
 		expire(t, z.Addrs()[0], s)
 	}
 	must(t, z.Kill())
@@ -88,8 +88,9 @@ func TestExtraSession_EndsAfterItsDeletions(t *testing.T) {
 
 func TestPrune_ReusedContainerWaits(t *testing.T) {
 	t.Parallel()
-	s := &session{client: &client{st: new(store), done: make(chan struct{})}}
-	close(s.done) // so that only the test takes containers
+	addr := liar(t, func() []byte { return proper }, func(int32, int32) []byte { return nil })
+	s := sessionOf(t, storeOn(t, []string{addr}, Options{Tick: 200 * time.Millisecond}), 4*time.Second)
+	s.disconnect() // so that only the test takes containers
 	s.pruneLater("/once", true)
 	s.pruneLater("/twice", true)
 	s.pruneLater("/twice", false)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // A node that is deleted and created again starts at version 0, so its version alone does not
@@ -19,9 +20,9 @@ var _ driver.Recorder = (*store)(nil)
 
 // record is a job's record as it was read. A node that is missing has a zero stat.
 type record struct {
-	node
+	zkclient.Node
 	path   string
-	parent stat
+	parent zkclient.Stat
 }
 
 // ReadRecord implements [driver.Recorder].
@@ -43,7 +44,7 @@ func (s *session) raise(ctx context.Context, r record, millis int64) error {
 	if last, err := r.millis(); err != nil || last >= millis {
 		return err
 	}
-	if r.parent.created == 0 {
+	if r.parent.Czxid == 0 {
 		if err := s.makePrefix(ctx); err != nil {
 			return err
 		}
@@ -52,19 +53,19 @@ func (s *session) raise(ctx context.Context, r record, millis int64) error {
 		}
 	}
 	data := strconv.FormatInt(millis, 10)
-	change := write(r.path, data, r.version)
-	if r.created == 0 {
+	change := write(r.path, data, r.Version)
+	if r.Czxid == 0 {
 		change = create(r.path, data, zk.FlagPersistent, s.nodeACL(ctx))
 	}
-	_, err := s.multi(ctx, checkVersion(s.st.records(), r.parent.version), change)
+	_, err := s.Multi(ctx, checkVersion(s.st.records(), r.parent.Version), change)
 	return err
 }
 
 // RemoveRecord implements [driver.Recorder].
 func (st *store) RemoveRecord(ctx context.Context, name string) error {
 	return st.withRecord(ctx, name, func(s *session, r record) (err error) {
-		if r.created != 0 {
-			_, err = s.multi(ctx, write(st.records(), "", r.parent.version), &zk.DeleteRequest{Path: r.path, Version: r.version})
+		if r.Czxid != 0 {
+			_, err = s.Multi(ctx, write(st.records(), "", r.parent.Version), &zk.DeleteRequest{Path: r.path, Version: r.Version})
 		}
 		return err
 	})
@@ -73,7 +74,7 @@ func (st *store) RemoveRecord(ctx context.Context, name string) error {
 // withRecord calls use with the current record, and again if use meets a concurrent change.
 func (st *store) withRecord(ctx context.Context, name string, use func(*session, record) error) error {
 	path := st.recordPath(name)
-	return classifyError(st.withSession(ctx, func(s *session) error {
+	return zkclient.Classify(st.withSession(ctx, func(s *session) error {
 		for {
 			r, err := s.readRecord(ctx, path)
 			if err != nil {
@@ -90,19 +91,19 @@ func (st *store) withRecord(ctx context.Context, name string, use func(*session,
 // readRecord reads after a transaction, which needs a quorum even if its check fails. A sync
 // would not do: a deposed leader answers it alone.
 func (s *session) readRecord(ctx context.Context, path string) (record, error) {
-	if _, err := s.multi(ctx, check(s.st.o.Prefix)); err != nil && !errors.Is(err, zk.ErrNoNode) {
+	if _, err := s.Multi(ctx, check(s.st.o.Prefix)); err != nil && !errors.Is(err, zk.ErrNoNode) {
 		return record{}, err
 	}
-	nodes, err := readAll(ctx, s, []string{s.st.records(), path}, getNode)
+	nodes, err := s.GetAll(ctx, []string{s.st.records(), path})
 	if err != nil {
 		return record{}, err
 	}
-	return record{node: nodes[1], path: path, parent: nodes[0].stat}, nil
+	return record{Node: nodes[1], path: path, parent: nodes[0].Stat}, nil
 }
 
 func (r record) millis() (int64, error) {
-	if r.created == 0 {
+	if r.Czxid == 0 {
 		return 0, nil
 	}
-	return storekit.ParseRecord(r.data, "the node "+r.path)
+	return storekit.ParseRecord(r.Data, "the node "+r.path)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/clock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // A follower that is cut off still answers reads, even for a session that the others have
@@ -32,7 +33,7 @@ func TestTrustNeedsAQuorum_Long(t *testing.T) {
 	st := storeOn(t, []string{follower.Addr()}, options(z))
 	c := taken(t, st, "n")
 	// In the lock's own session, reads would wait behind the transactions that keep it.
-	s, err := st.connect(t.Context(), 2*shortTTL, probeTimeout)
+	s, err := st.connect(t.Context(), 2*shortTTL, zkclient.ProbeTimeout)
 	must(t, err)
 	defer st.end(s)
 	for _, m := range z.Members {
@@ -43,11 +44,11 @@ func TestTrustNeedsAQuorum_Long(t *testing.T) {
 	cut := driver.Now()
 	reads := 0
 	within(t, waitLimit, "the session ran out, though its reads are answered", func() bool {
-		if _, err := s.stat(t.Context(), st.o.Prefix); err == nil {
+		if _, err := s.Stat(t.Context(), st.o.Prefix); err == nil {
 			reads++
 		}
-		if s.confirmed().Sub(cut) > 0 {
-			t.Fatalf("after %d reads the session is trusted from %v after the cut", reads, s.confirmed().Sub(cut))
+		if s.ConfirmedAt().Sub(cut) > 0 {
+			t.Fatalf("after %d reads the session is trusted from %v after the cut", reads, s.ConfirmedAt().Sub(cut))
 		}
 		return s.age() > s.ttl-clock.Drift(s.ttl)-slack
 	})
@@ -59,41 +60,6 @@ func TestTrustNeedsAQuorum_Long(t *testing.T) {
 	}
 	for _, m := range z.Members {
 		must(t, m.Resume())
-	}
-}
-
-// A transaction proves what was sent two ticks before it, if the answer to that had
-// come a tick before it.
-func TestTrustLags(t *testing.T) {
-	start := driver.Now()
-	at := func(ms int) driver.Instant { return start.Add(time.Duration(ms) * time.Millisecond) }
-	for name, steps := range map[string][]struct {
-		sent, answered int
-		quorum         bool
-		want           int // trust counts from this
-	}{
-		"near": {
-			{100, 100, true, 0}, {200, 200, false, 0}, {499, 499, true, 0}, {500, 500, true, 100}, {1500, 1500, false, 100},
-			{1600, 1600, true, 499}, {1850, 1850, true, 499}, {1900, 1900, true, 1500}, {5000, 5000, false, 1500}, {5000, 5000, true, 1900},
-		},
-		"after a stall": { // in which all of them were on their way
-			{100, 1000, true, 0}, {600, 1000, true, 0}, {990, 1000, true, 0}, {1199, 1201, true, 0}, {1200, 1202, true, 600},
-		},
-		"after a stall, recorded in any order": {
-			{990, 1000, false, 0}, {100, 1000, false, 0}, {800, 1000, false, 0}, {600, 1000, false, 0}, {1199, 1201, true, 0},
-			{1200, 1202, true, 800}, {1390, 1392, true, 990},
-		},
-		"far away": {
-			{0, 500, true, 0}, {400, 900, true, 0}, {699, 1199, true, 0}, {700, 1200, true, 0}, {1200, 1700, true, 400},
-		},
-	} {
-		tr := trust{from: start, lag: 400 * time.Millisecond}
-		for _, step := range steps {
-			tr.answered(at(step.sent), at(step.answered), step.quorum)
-			if got := tr.from.Sub(start).Milliseconds(); got != int64(step.want) {
-				t.Errorf("%s: after a request at %d ms (quorum %v) trust counts from %d ms, want %d", name, step.sent, step.quorum, got, step.want)
-			}
-		}
 	}
 }
 
@@ -335,10 +301,11 @@ func TestAnswerProvesWhatWasTwoTicksBefore(t *testing.T) {
 	z, o := sharedServer(t)
 	c := taken(t, storeOn(t, z.Addrs(), o), "n")
 	s := c.Data.(*claimState).s
+	first := s.ConfirmedAt()
 	for range 5 {
 		time.Sleep(z.Tick) // the session's proof grows older
 		must(t, s.barrier(t.Context()))
-		if age := s.age(); age < 2*z.Tick && s.confirmed().Sub(s.since) > 0 {
+		if age := s.age(); age < 2*z.Tick && s.ConfirmedAt().Sub(first) > 0 {
 			t.Errorf("the session is trusted since %v ago, want two ticks of %v at the least", age, z.Tick)
 		}
 	}

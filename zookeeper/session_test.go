@@ -130,7 +130,7 @@ func sessionOf(t testing.TB, st *store, ttl time.Duration) *session {
 // other connection: then expire tries again.
 func expire(t testing.TB, addr string, s *session) {
 	t.Helper()
-	id, password := s.id, []byte(s.password)
+	id, password := s.ID(), []byte(s.Password())
 	var words []byte
 	packet := func(parts ...any) {
 		var body []byte
@@ -167,10 +167,9 @@ func TestDataWiped(t *testing.T) {
 		must(t, err)
 		must(t, c.Delete("/ahead", -1))
 	}
-	l, st := withStore(t, z.Addrs(), options(z))
+	l := lockerOn(t, z.Addrs(), options(z))
 	h, err := l.Acquire(expect.Context(t), "n", lock.TTL(ttl))
 	must(t, err)
-	s := sessionOf(t, st, ttl)
 	waiter := make(chan error, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -186,20 +185,10 @@ func TestDataWiped(t *testing.T) {
 	must(t, z.Kill())
 	must(t, os.RemoveAll(filepath.Join(z.Members[0].Dir(), "data", "version-2")))
 	must(t, z.Restart())
-	up := time.Now()
-	attempts := func() int {
-		s.client.mu.Lock()
-		defer s.client.mu.Unlock()
-		return s.round
-	}
-	before := attempts()
 	select {
 	case <-h.Context().Done():
 	case <-time.After(waitLimit):
 		t.Fatal("no loss in time")
-	}
-	if n, took := attempts()-before, time.Since(up); n > 10+int(10*took.Seconds()) {
-		t.Errorf("%d connections in %v", n, took)
 	}
 	select {
 	case err := <-waiter:
@@ -210,25 +199,4 @@ func TestDataWiped(t *testing.T) {
 	again, err := l.Acquire(ctx, "n", lock.TTL(ttl))
 	must(t, err)
 	must(t, again.Release(ctx))
-}
-
-// The caller for whom a session was made gave up, and the next one comes much later. To prove
-// that session again would take longer than to make another.
-func TestOldSessionOfWhoGaveUp(t *testing.T) {
-	t.Parallel()
-	z, o := sharedServer(t)
-	st := storeOn(t, z.Addrs(), o)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := st.connect(ctx, shortTTL, probeTimeout); err == nil {
-		t.Fatal("a session before the servers could answer")
-	}
-	within(t, waitLimit, "the session is there", func() bool { l, _ := st.pendingSession.currentConn(); return l != nil })
-	time.Sleep(shortTTL)
-	s, err := st.connect(t.Context(), shortTTL, probeTimeout)
-	must(t, err)
-	defer st.end(s)
-	if age := s.age(); age > shortTTL*2/3 {
-		t.Errorf("the session of a new lock was last proven %v ago", age)
-	}
 }

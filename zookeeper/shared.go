@@ -14,7 +14,7 @@ import (
 // another node has the same one. After a write the server knows all earlier writes, as
 // long as the connection is the same.
 func (p *claimState) takeSlot(ctx context.Context) error {
-	return p.s.onOneConn(ctx, func() error {
+	return p.s.OnOneConn(ctx, func() error {
 		var taken slot.Taken
 		var err error
 		if len(p.predecessors) > 0 { // otherwise the first number is usually free
@@ -40,20 +40,20 @@ func (p *claimState) takeSlot(ctx context.Context) error {
 
 // slots returns the slot numbers of the other nodes in the queue.
 func (p *claimState) slots(ctx context.Context) (slot.Taken, error) {
-	names, err := p.s.children(ctx, p.parent)
+	names, err := p.s.Children(ctx, p.parent)
 	if err != nil {
 		return nil, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return !slot.Is(othersOf(name)) || p.parent+"/"+name == p.node
 	})
-	nodes, err := p.s.gets(ctx, p.parent, names)
+	nodes, err := p.s.GetAll(ctx, childPaths(p.parent, names))
 	if err != nil {
 		return nil, err
 	}
 	taken := slot.Taken{}
 	for _, n := range nodes {
-		ttl, _, _ := strings.Cut(n.data, " ")
+		ttl, _, _ := strings.Cut(n.Data, " ")
 		taken.Add(strings.TrimSuffix(ttl, revoked))
 	}
 	return taken, nil

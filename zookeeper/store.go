@@ -3,42 +3,30 @@ package zookeeper
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/rtt"
 	"github.com/interlock-go/lock/internal/base/strictopen"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/taskgroup"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 type store struct {
 	o              Options
-	servers        []string     // host:port, as configured, in random order
-	preferred      atomic.Value // the last endpoint that accepted a session
-	dialer         *dialer.Dialer
-	ensemble       ensemble
+	client         *zkclient.Client
 	readOnly       bool // it was opened to inspect
 	survives       driver.Faults
 	acl            aclCache
 	minTTL, maxTTL time.Duration // bounds of a session's timeout
 	pool           *sessionPool  // the first of pools, and usually the only one
 	lastTTL        atomic.Int64  // of the latest session for locks
-	rtt            rtt.Estimator
-	tlsRTT         rtt.Estimator   // of TLS handshakes, with the user's callbacks
-	bg             taskgroup.Group // connections, and sessions that are ending
-	life           context.Context // of everything in bg
-	stop           context.CancelFunc
 
-	mu             sync.Mutex
-	pools          []*sessionPool
-	pendingSession *client // a session under way, whose caller gave up
+	mu    sync.Mutex
+	pools []*sessionPool
 }
 
 // newStore returns a store on servers. If lookup is nil, it uses the system's resolver.
@@ -52,17 +40,11 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	st := &store{o: o, readOnly: checkup.IsReadOnly(ctx)}
-	for _, i := range rand.Perm(len(servers)) {
-		if _, _, err := net.SplitHostPort(servers[i]); err == nil {
-			st.servers = append(st.servers, servers[i])
-		}
+	client, err := zkclient.New(servers, zkclient.Config{Prefix: o.Prefix, Tick: o.Tick, User: o.User, Password: o.Password, TLS: o.TLS, Lookup: lookup})
+	if err != nil {
+		return nil, err
 	}
-	if st.servers == nil {
-		return nil, fmt.Errorf("%w: a server must be host:port", lock.ErrInvalid)
-	}
-	st.dialer = dialer.New(dialer.Config{Lookup: lookup})
-	st.life, st.stop = context.WithCancel(context.Background())
+	st := &store{o: o, client: client, readOnly: checkup.IsReadOnly(ctx)}
 	st.pool = st.addPool()
 	if err := st.discover(ctx); err != nil {
 		go st.Close() //nolint:errcheck // it returns none, but waits for the servers' last answers
@@ -75,12 +57,19 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 // cut each requested timeout to these. It has one session at a time on a server, which
 // accepts only 60 connections from a host by default.
 func (st *store) discover(ctx context.Context) error {
-	if err := st.dialer.Await(ctx, st.servers, time.Second); err != nil {
-		return classifyError(err, "")
+	var makePrefix func(*zkclient.Session) error
+	if !st.readOnly {
+		makePrefix = func(s *zkclient.Session) error { return st.newSession(s).makePrefix(ctx) }
 	}
-	longest, err := st.joinEnsemble(ctx)
+	joined, members, err := st.client.Join(ctx, makePrefix)
 	if err != nil {
 		return err
+	}
+	longest := st.newSession(joined)
+	st.maxTTL = longest.ttl
+	st.survives = driver.FaultRestart | driver.FaultClock
+	if _, single := st.singlePointOfFailure(members); !single {
+		st.survives |= driver.FaultServer | driver.FaultPartition
 	}
 	if !st.readOnly {
 		longest.nodeACL(ctx) // saves the first lock a round trip
@@ -88,16 +77,16 @@ func (st *store) discover(ctx context.Context) error {
 	if strictopen.Is(ctx) {
 		err = longest.checkLogin(ctx)
 	}
-	st.endAndWait(ctx, longest)
+	longest.EndAndWait(ctx)
 	if err != nil {
 		return err
 	}
-	shortest, err := st.connect(ctx, 50*time.Millisecond, probeTimeout)
+	shortest, err := st.connect(ctx, 50*time.Millisecond, zkclient.ProbeTimeout)
 	if err != nil {
 		return err
 	}
-	st.endAndWait(ctx, shortest)
-	st.minTTL = max(minSessionTTL(st.o.Tick), shortest.ttl)
+	shortest.EndAndWait(ctx)
+	st.minTTL = max(zkclient.MinTimeout(st.o.Tick), shortest.ttl)
 	// If the bounds are the default multiples of a tick, they show its length.
 	if tick := shortest.ttl / 2; st.maxTTL == 20*tick && tick > st.o.Tick {
 		return fmt.Errorf("%w: the servers' tickTime %v is above the configured %v: set tick=%v (Options.Tick)", lock.ErrInvalid, tick, st.o.Tick, tick)
@@ -156,27 +145,17 @@ func (st *store) do(ctx context.Context, c *driver.Claim) {
 // session is left to expire.
 func (st *store) Close() error {
 	st.mu.Lock()
-	pools, pendingSession := st.pools, st.pendingSession
-	st.pendingSession = nil
+	pools := st.pools
 	st.mu.Unlock()
 	for _, pool := range pools {
 		for _, s := range pool.Close() {
 			if s.holds() {
-				s.abandon()
+				s.Abandon(s.neededFor)
 			} else {
 				st.end(s)
 			}
 		}
 	}
-	if pendingSession != nil {
-		st.drop(pendingSession)
-	}
-	// A session ends once the request is sent, so do not wait long for the answer.
-	defer time.AfterFunc(closeGrace, st.stop).Stop()
-	st.bg.Close()
-	st.stop()
-	st.dialer.Close()
+	st.client.Close()
 	return nil
 }
-
-const closeGrace = 400 * time.Millisecond

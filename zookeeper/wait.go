@@ -5,13 +5,12 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // Wait implements [driver.Waiter].
@@ -23,9 +22,9 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 		case <-look.C:
 			p.evictDeadWaiter(ctx)
 			continue
-		case <-p.ahead.fired:
-			if p.ahead.deleted.Load() {
-				delete(p.predecessors, baseName(p.ahead.path))
+		case <-p.ahead.Fired():
+			if p.ahead.Deleted() {
+				delete(p.predecessors, baseName(p.ahead.Path()))
 			}
 		case <-ctx.Done():
 		}
@@ -35,9 +34,9 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 }
 
 // setWatcher replaces the watch that the claim waits for.
-func (p *claimState) setWatcher(ahead *watcher) {
+func (p *claimState) setWatcher(ahead *zkclient.Watcher) {
 	if p.ahead != nil {
-		p.ahead.drop()
+		p.ahead.Drop()
 	}
 	p.ahead = ahead
 }
@@ -50,15 +49,15 @@ func (p *claimState) watchAhead(ctx context.Context, c *driver.Claim, prev strin
 			return left, err
 		}
 	} else {
-		node, ahead, err := p.s.watch(ctx, p.parent+"/"+prev)
+		node, ahead, err := p.s.Watch(ctx, p.parent+"/"+prev)
 		if errors.Is(err, zk.ErrNoNode) {
 			return true, nil
 		}
 		if err != nil {
-			return false, classifyError(err, p.parent)
+			return false, zkclient.Classify(err, p.parent)
 		}
 		p.setWatcher(ahead)
-		if !p.behind(node.stat) {
+		if !p.behind(node.Stat) {
 			delete(p.predecessors, prev)
 			return true, nil
 		}
@@ -74,12 +73,12 @@ func (p *claimState) watchAhead(ctx context.Context, c *driver.Claim, prev strin
 // watchQueue sets a watch on the queue, which ends when a node comes or goes. It reports
 // whether one of the nodes before the claim's has already left.
 func (p *claimState) watchQueue(ctx context.Context) (left bool, err error) {
-	names, n, err := p.s.watchChildren(ctx, p.parent)
+	names, n, err := p.s.WatchChildren(ctx, p.parent)
 	switch {
 	case errors.Is(err, zk.ErrNoNode):
 		return true, nil
 	case err != nil:
-		return false, classifyError(err, p.parent)
+		return false, zkclient.Classify(err, p.parent)
 	}
 	p.setWatcher(n)
 	for name := range p.predecessors {
@@ -88,38 +87,4 @@ func (p *claimState) watchQueue(ctx context.Context) (left bool, err error) {
 		}
 	}
 	return false, nil
-}
-
-// watcher reports that a watched node was changed or deleted, or that the watch may have ended.
-type watcher struct {
-	l     *serverConn
-	path  string
-	fired chan struct{} // closed in each of these cases
-	once  sync.Once
-
-	deleted atomic.Bool // the server has reported the deletion of the node
-}
-
-func (n *watcher) fire() { n.once.Do(func() { close(n.fired) }) }
-
-// drop cancels a watcher. With the last watcher of a path, the watch is removed
-// at the server.
-func (n *watcher) drop() {
-	l := n.l
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	left := l.watches[n.path]
-	for i, other := range left {
-		if other != n {
-			continue
-		}
-		if left = append(left[:i:i], left[i+1:]...); len(left) > 0 {
-			l.watches[n.path] = left
-			return
-		}
-		delete(l.watches, n.path)
-		const ofAnyKind = 3
-		l.enqueue(&call{at: driver.Now(), done: make(chan struct{})}, opRemoveWatches, packet{}.text(n.path).int(ofAnyKind))
-		return
-	}
 }

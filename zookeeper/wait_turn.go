@@ -9,6 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 // A dead waiter's node exists until its session ends. So that it does not block the
@@ -59,7 +60,7 @@ func (p *claimState) nextCheck() time.Duration {
 }
 
 func (p *claimState) turnTimeout() time.Duration {
-	return max(maxTurnTimeout>>min(p.turn.dead, 8), minTurnTimeout) + 4*p.s.st.rtt.Peak()
+	return max(maxTurnTimeout>>min(p.turn.dead, 8), minTurnTimeout) + 4*p.s.st.client.PeakRTT()
 }
 
 // evictDeadWaiter first marks the claim's node as waiting. In later calls it deletes the node
@@ -69,15 +70,15 @@ func (p *claimState) evictDeadWaiter(ctx context.Context) {
 	t := &p.turn
 	if !t.marked {
 		t.marked = true
-		if _, err := p.s.multi(ctx, write(p.node, p.data, 0)); err == nil {
+		if _, err := p.s.Multi(ctx, write(p.node, p.data, 0)); err == nil {
 			t.version = waitingVersion
 		}
 		return
 	}
-	if l, _ := p.s.currentConn(); l == nil || l.since.Sub(t.since) > 0 {
+	if connectedAt, _ := p.s.ConnectedAt(); connectedAt.IsZero() || connectedAt.Sub(t.since) > 0 {
 		t.next = "" // it may have been cut off too, so its time starts again
 	} else if t.next != "" && t.since.Add(p.turnTimeout()).Reached(driver.Now()) {
-		if answered(p.s.delete(ctx, p.parent+"/"+t.next, waitingVersion)) { // else the living may be cut off too
+		if zkclient.Answered(p.s.Delete(ctx, p.parent+"/"+t.next, waitingVersion)) { // else the living may be cut off too
 			t.dead++
 		}
 		t.next = "" // if it still exists, its time starts again
@@ -86,17 +87,13 @@ func (p *claimState) evictDeadWaiter(ctx context.Context) {
 		return
 	}
 	names := p.predecessors.turns()
-	paths := make([]string, len(names))
-	for i, name := range names {
-		paths[i] = p.parent + "/" + name
-	}
-	stats, err := p.s.stats(ctx, paths)
+	stats, err := p.s.StatAll(ctx, childPaths(p.parent, names))
 	if err != nil {
 		return
 	}
 	next := ""
 	for i, name := range names {
-		if stats[i].created != 0 && stats[i].version == waitingVersion {
+		if stats[i].Czxid != 0 && stats[i].Version == waitingVersion {
 			next = name
 			break
 		}
@@ -126,7 +123,7 @@ func (p *claimState) write(ctx context.Context) error {
 		for v := t.version; v <= last; v++ { // the write that marks it as waiting may still be under way
 			ops = append(ops, write(p.node, p.data, v))
 		}
-		_, err := p.s.multi(ctx, ops...)
+		_, err := p.s.Multi(ctx, ops...)
 		if err == nil {
 			t.version = last + 1
 			return nil
@@ -134,13 +131,13 @@ func (p *claimState) write(ctx context.Context) error {
 		if !errors.Is(err, zk.ErrBadVersion) {
 			return err
 		}
-		node, err := p.s.get(ctx, p.node)
+		node, err := p.s.Get(ctx, p.node)
 		if err != nil {
 			return err
 		}
-		if ttl, _, _ := strings.Cut(node.data, " "); strings.HasSuffix(ttl, revoked) { // by Break, since an earlier copy of the request
+		if ttl, _, _ := strings.Cut(node.Data, " "); strings.HasSuffix(ttl, revoked) { // by Break, since an earlier copy of the request
 			p.lost(driver.ErrRevoked)
 		}
-		t.version = node.version
+		t.version = node.Version
 	}
 }

@@ -143,12 +143,12 @@ func TestManyDeadWaiters(t *testing.T) {
 	live := waiting(st, "n")
 	_ = live.Take(t.Context())
 	must(t, holder.Free(t.Context()))
-	began, slow := time.Now(), st.rtt.Peak()
+	began, slow := time.Now(), st.client.PeakRTT()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for live.Take(ctx) != nil && ctx.Err() == nil {
 		st.Wait(ctx, &live.Claim)
-		slow = max(slow, st.rtt.Peak())
+		slow = max(slow, st.client.PeakRTT())
 	}
 	took, most := time.Since(began), 15*(maxTurnTimeout*2/3+4*slow) // one after the other would have 15 turns
 	t.Logf("behind 15 dead waiters it took %v", took)
@@ -176,9 +176,7 @@ func TestNobodyIsDeadForAnOutage(t *testing.T) {
 	if p.turn.next == "" {
 		t.Fatal("it does not see whose turn it is")
 	}
-	p.turn.since = driver.Now().Add(-time.Minute)
-	l, _ := p.s.currentConn()
-	l.since = p.turn.since // so that it does not begin again
+	within(t, waitLimit, "its turn has timed out", func() bool { return p.nextCheck() == 0 })
 	away, cancel := context.WithCancel(t.Context())
 	cancel()
 	p.evictDeadWaiter(away)

@@ -7,6 +7,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 var _ driver.Watcher = (*store)(nil)
@@ -16,7 +17,7 @@ func (st *store) Watch(ctx context.Context, name string, changed func()) error {
 	return st.withSession(ctx, func(s *session) error {
 		for ctx.Err() == nil {
 			if err := s.awaitChange(ctx, name, changed); err != nil {
-				return classifyError(err, st.queue(name))
+				return zkclient.Classify(err, st.queue(name))
 			}
 		}
 		return ctx.Err()
@@ -30,10 +31,10 @@ func (s *session) awaitChange(ctx context.Context, name string, ready func()) er
 	ctx, fire := context.WithCancel(ctx)
 	defer fire()
 	for _, n := range watchers {
-		defer n.drop()
+		defer n.Drop()
 		go func() {
 			select {
-			case <-n.fired:
+			case <-n.Fired():
 				fire()
 			case <-ctx.Done():
 			}
@@ -52,15 +53,19 @@ func (s *session) awaitChange(ctx context.Context, name string, ready func()) er
 // watchLock watches the children of a lock's queue, or for its creation. It also watches the
 // nodes whose turn it is, since taking a turn and Break only write a node. The caller drops the
 // watchers, also after an error.
-func (s *session) watchLock(ctx context.Context, name string) ([]*watcher, error) {
+func (s *session) watchLock(ctx context.Context, name string) ([]*zkclient.Watcher, error) {
 	parent := s.st.queue(name)
-	_, n, err := s.watchChildren(ctx, parent)
+	_, n, err := s.WatchChildren(ctx, parent)
 	if errors.Is(err, zk.ErrNoNode) {
-		return s.watchCreation(ctx, parent)
+		n, err = s.WatchCreation(ctx, parent)
+		if err != nil {
+			return nil, err
+		}
+		return []*zkclient.Watcher{n}, nil
 	} else if err != nil {
 		return nil, err
 	}
-	watchers := []*watcher{n}
+	watchers := []*zkclient.Watcher{n}
 	entries, err := s.queue(ctx, name)
 	if err != nil {
 		return watchers, err
@@ -69,27 +74,10 @@ func (s *session) watchLock(ctx context.Context, name string) ([]*watcher, error
 		if !e.fits {
 			break
 		}
-		if _, n, err = s.watch(ctx, e.path); err != nil {
+		if _, n, err = s.Watch(ctx, e.path); err != nil {
 			return watchers, err
 		}
 		watchers = append(watchers, n)
 	}
 	return watchers, nil
-}
-
-// watchCreation watches a node that was missing. The error is ErrNodeExists if it exists by now.
-func (s *session) watchCreation(ctx context.Context, path string) ([]*watcher, error) {
-	n := &watcher{path: path, fired: make(chan struct{})}
-	p, err := getStat(path).begin(ctx, s, n)
-	if err != nil {
-		return nil, err
-	}
-	n.l = p.l
-	switch _, err = p.await(ctx, s); {
-	case err == nil:
-		err = zk.ErrNodeExists
-	case errors.Is(err, zk.ErrNoNode):
-		err = nil
-	}
-	return []*watcher{n}, err
 }

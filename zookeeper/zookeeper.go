@@ -39,7 +39,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
@@ -80,7 +79,6 @@ const (
 	maxPrefixLen  = 128
 	defaultTick   = 2 * time.Second
 	maxClasses    = 4
-	maxTTL        = math.MaxInt32 * time.Millisecond / 2
 )
 
 func (o *Options) check() error {

@@ -1,4 +1,4 @@
-package zookeeper
+package zkclient
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/go-zookeeper/zk"
 
@@ -25,13 +26,13 @@ const (
 )
 
 // identityOf returns the identity in the answer to a stat of the prefix, or "" if it has none.
-func identityOf(prefix stat, err error) string {
+func identityOf(prefix Stat, err error) string {
 	switch {
 	case err == nil:
-		return fmt.Sprintf("%x@%d", prefix.created, prefix.ctime)
+		return fmt.Sprintf("%x@%d", prefix.Czxid, prefix.Ctime)
 	case errors.Is(err, zk.ErrNoNode):
 		return noPrefix
-	case errors.Is(err, zk.ErrNoAuth), errors.Is(err, errAuthRequired):
+	case errors.Is(err, zk.ErrNoAuth), errors.Is(err, ErrAuthRequired):
 		return hiddenPrefix
 	}
 	return ""
@@ -55,73 +56,70 @@ func (foreignError) Error() string {
 
 func (foreignError) Unwrap() error { return clusterpin.ErrForeign }
 
-// ensemble is the one that a store has opened.
+// ensemble is the one that a Client has joined.
 type ensemble struct {
 	pin       clusterpin.Pin
 	processes sync.Map // by address, the origin.process of the last member there
-	clients   sync.Map // its keys are the clients that have a session
+	sessions  sync.Map // its keys are the Sessions that the servers have created
 }
 
-// admit returns an error unless a server is a member. The first server of a store is one.
-func (st *store) admit(ctx context.Context, server endpoint, o origin) error {
-	e := &st.ensemble
-	process, _ := e.processes.Load(server.addr)
+// admit returns an error unless a server is a member. The first server of a Client is one.
+func (c *Client) admit(ctx context.Context, server Endpoint, o origin) error {
+	e := &c.ensemble
+	process, _ := e.processes.Load(server.Addr)
 	switch pinned := e.pin.ID(); {
-	case errors.Is(o.denial, errAuthRequired):
+	case errors.Is(o.denial, ErrAuthRequired):
 		return o.denial
 	case o.identity == pinned:
 	case o.denial != nil && pinned != "":
 		return o.denial
-	case pinned == "", process == o.process, st.currentIdentity(ctx) == o.identity:
+	case pinned == "", process == o.process, c.currentIdentity(ctx) == o.identity:
 		e.pin.Set(o.identity)
 	}
 	if e.pin.Check(o.identity) != nil {
 		return foreignError{o}
 	}
-	e.processes.Store(server.addr, o.process)
+	e.processes.Store(server.Addr, o.process)
 	return nil
 }
 
 // currentIdentity reads the identity over a working connection. Without an answer it returns "".
-func (st *store) currentIdentity(ctx context.Context) string {
-	l := st.ensemble.workingConn()
-	if l == nil {
+func (c *Client) currentIdentity(ctx context.Context) string {
+	sc := c.ensemble.workingConn()
+	if sc == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.c.replyTimeout(0))
+	ctx, cancel := context.WithTimeout(ctx, sc.session.replyTimeout(0))
 	defer cancel()
-	p := getStat(st.o.Prefix).send(l, nil)
+	p := getStat(c.config.Prefix).send(sc, nil)
 	if err := p.wait(ctx); err != nil {
-		return identityOf(stat{}, err)
+		return identityOf(Stat{}, err)
 	}
 	return identityOf(p.value, nil)
 }
 
-// readPrefix pins the prefix, which may have been created since the session began.
-func (s *session) readPrefix(ctx context.Context) error {
-	prefix, err := s.stat(ctx, s.st.o.Prefix)
+// LacksPrefix reports whether the ensemble was pinned without the prefix. Any empty ensemble would
+// then pass for it.
+func (c *Client) LacksPrefix() bool { return c.ensemble.pin.ID() == noPrefix }
+
+// UseTimeout records the timeout of a session that the caller relies on. A replaced ensemble is
+// followed only after the longest of these.
+func (c *Client) UseTimeout(timeout time.Duration) { c.ensemble.pin.UseTTL(timeout) }
+
+// PinPrefix pins the prefix, which may have been created since the session began.
+func (s *Session) PinPrefix(ctx context.Context) error {
+	prefix, err := s.Stat(ctx, s.client.config.Prefix)
 	if err == nil {
-		s.st.ensemble.pin.Set(identityOf(prefix, nil))
+		s.client.ensemble.pin.Set(identityOf(prefix, nil))
 	}
 	return err
 }
 
-// makePrefix creates the prefix unless it exists, and pins it.
-func (s *session) makePrefix(ctx context.Context) error {
-	if err := s.makePath(ctx, s.st.o.Prefix, s.st.o.ownACL()); err != nil {
-		return err
-	}
-	if err := s.readPrefix(ctx); !answered(err) {
-		return err
-	}
-	return nil
-}
-
 // workingConn returns the connection of any session that is neither broken nor stalled, or nil.
 func (e *ensemble) workingConn() *serverConn {
-	for c := range e.clients.Range {
-		if l, _ := c.(*client).currentConn(); l != nil && l.ctx.Err() == nil && l.stalled() == nil {
-			return l
+	for s := range e.sessions.Range {
+		if sc, _ := s.(*Session).currentConn(); sc != nil && sc.ctx.Err() == nil && sc.stalled() == nil {
+			return sc
 		}
 	}
 	return nil
@@ -142,25 +140,25 @@ func (e *ensemble) setMembers(attempts []attempt) {
 	e.processes.Clear()
 	for _, a := range attempts {
 		if a.identity == e.pin.ID() {
-			e.processes.Store(a.server.addr, a.process)
+			e.processes.Store(a.server.Addr, a.process)
 		}
 	}
 }
 
 // followReplacement acts on failed attempts to connect, and reports whether it has pinned another
-// ensemble. If all servers belong to that, the sessions end before the pin moves: new Lockers can
-// already take their locks there.
-func (st *store) followReplacement(round []attempt) bool {
-	e := &st.ensemble
+// ensemble. If all servers belong to that, the sessions end before the pin moves: other clients can
+// already create the same nodes there.
+func (c *Client) followReplacement(round []attempt) bool {
+	e := &c.ensemble
 	if e.checkReachable() {
 		return false
 	}
-	ids := st.identities(round)
-	if slices.ContainsFunc(ids, func(id string) bool { return id == "" || id != ids[0] }) || st.dialer.Unconfirmed() != "" {
+	ids := c.identities(round)
+	if slices.ContainsFunc(ids, func(id string) bool { return id == "" || id != ids[0] }) || c.dialer.Unconfirmed() != "" {
 		return false
 	}
-	for c := range e.clients.Range {
-		c.(*client).finish(fmt.Errorf("%w: all servers belong to a different ensemble now", zk.ErrSessionExpired))
+	for s := range e.sessions.Range {
+		s.(*Session).finish(fmt.Errorf("%w: all servers belong to a different ensemble now", zk.ErrSessionExpired))
 	}
 	if !e.pin.Follow(ids) {
 		return false

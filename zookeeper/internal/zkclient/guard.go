@@ -1,14 +1,19 @@
-package zookeeper
+package zkclient
 
 import (
 	"bufio"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/interlock-go/lock/zookeeper/internal/wire"
 )
+
+// go-zookeeper, "the library" in this package, does not run the session, because zk.Conn fails over too
+// slowly. With a session timeout of 6 s, it left a frozen server after 4.0 s, where a Session takes 1.7 s.
+// It also blocked for 40 s in a handshake, and reported a committed Multi as failed.
 
 // guard is the net.Conn between a zk.Conn and its serverConn. Each has its own zk.Conn, so
 // the library never reconnects, replays a request or starts another session. The guard
@@ -19,7 +24,7 @@ import (
 //   - the end of the session, which may have to outlive the connection.
 type guard struct {
 	net.Conn // for the addresses
-	l        *serverConn
+	sc       *serverConn
 	in       *bufio.Reader
 	unread   []byte // validated, and not yet read by the library
 	greeted  bool   // the library has written its connect request
@@ -29,14 +34,14 @@ type guard struct {
 }
 
 // startLibrary returns a zk.Conn that runs on the serverConn until that breaks.
-func (l *serverConn) startLibrary(hello sessionInfo) *zk.Conn {
-	g := &guard{Conn: l.conn, l: l, in: bufio.NewReader(l.conn), closing: make(chan struct{})}
-	g.unread = packet{}.int(0, int32(hello.timeout.Milliseconds())).long(hello.id).text(hello.password).frame()
+func (sc *serverConn) startLibrary(hello sessionInfo) *zk.Conn {
+	g := &guard{Conn: sc.conn, sc: sc, in: bufio.NewReader(sc.conn), closing: make(chan struct{})}
+	g.unread = wire.Packet{}.Int(0, int32(hello.timeout.Milliseconds())).Long(hello.id).Text(hello.password).Frame()
 	dial := func(string, string, time.Duration) (net.Conn, error) { return g, nil }
-	conn, _, _ := zk.Connect([]string{l.server.addr}, hello.timeout, // only a HostProvider can make it fail
+	conn, _, _ := zk.Connect([]string{sc.server.Addr}, hello.timeout, // only a HostProvider can make it fail
 		zk.WithDialer(dial), zk.WithHostProvider(oneHost{}), zk.WithLogger(silent{}), zk.WithLogInfo(false))
-	l.c.st.bg.Go(func() {
-		<-l.ctx.Done()
+	sc.session.client.tasks.Go(func() {
+		<-sc.ctx.Done()
 		conn.Close()
 		_ = g.Close()
 	})
@@ -45,14 +50,14 @@ func (l *serverConn) startLibrary(hello sessionInfo) *zk.Conn {
 
 // Write takes one whole frame, and never blocks.
 func (g *guard) Write(frame []byte) (int, error) {
-	request := decoder{p: frame[4:]}
-	switch xid, op := request.int(), request.int(); {
+	request := wire.Decoder{Rest: frame[4:]}
+	switch xid, op := request.Int(), request.Int(); {
 	case !g.greeted:
 		g.greeted = true
-	case op == opClose:
+	case op == wire.OpClose:
 		_ = g.Close()
-	case op != opPing:
-		g.l.forward(xid, op, request.p)
+	case op != wire.OpPing:
+		g.sc.forward(xid, op, request.Rest)
 	}
 	return len(frame), nil
 }
@@ -60,12 +65,12 @@ func (g *guard) Write(frame []byte) (int, error) {
 // Read reports an error only once the library is shutting down, or it would dial again.
 func (g *guard) Read(p []byte) (int, error) {
 	for len(g.unread) == 0 {
-		a, err := readFrame(g.in)
+		d, err := wire.ReadFrame(g.in)
 		if err == nil {
-			g.unread, err = g.l.dispatch(a)
+			g.unread, err = g.sc.dispatch(d)
 		}
 		if err != nil {
-			g.l.fail(err)
+			g.sc.fail(err)
 			<-g.closing
 			return 0, err
 		}
@@ -76,76 +81,13 @@ func (g *guard) Read(p []byte) (int, error) {
 }
 
 func (g *guard) Close() error {
-	g.l.fail(errClosed)
+	g.sc.fail(errClosed)
 	g.once.Do(func() { close(g.closing) })
 	return nil
 }
 
 func (*guard) SetReadDeadline(time.Time) error  { return nil }
 func (*guard) SetWriteDeadline(time.Time) error { return nil }
-
-// validate checks the body of a successful reply to op. It returns the body for the
-// library, and the code of the first operation of a transaction that failed.
-func (a *decoder) validate(op int32) (body []byte, code int32) {
-	body = a.p
-	switch op {
-	case opSync:
-		a.skipString()
-	case opCreate2:
-		a.skipString()
-		a.take(statSize)
-	case opGetACL:
-		for n := uint32(a.int()); n > 0 && !a.bad; n-- {
-			a.int() // the permissions, before the scheme and the ID
-			a.skipString()
-			a.skipString()
-		}
-		a.take(statSize)
-	case opExists:
-		a.take(statSize)
-	case opGetData:
-		a.text()
-		a.take(statSize)
-	case opChildren:
-		for n := uint32(a.int()); n > 0 && !a.bad; n-- {
-			a.skipString()
-		}
-		a.take(statSize)
-	case opMulti:
-		return a.validateMulti()
-	}
-	return body, 0
-}
-
-func (a *decoder) validateMulti() (body packet, code int32) {
-	body = slices.Grow(body, len(a.p))
-	for !a.bad {
-		kind, extra := a.int(), 0
-		rest := a.p
-		done := a.flag()
-		a.int()
-		switch {
-		case done:
-			return append(body.int(kind), rest...), code
-		case kind == opError:
-			if c := a.int(); code == 0 {
-				code = c
-			}
-		case kind == opCreate:
-			a.skipString()
-		case kind == opCreate2, kind == opContainer, kind == opCreateTTL: // the library cannot read these
-			a.skipString()
-			kind, extra = opCreate, statSize
-		case kind == opSetData:
-			a.take(statSize)
-		case kind != opCheck && kind != opDelete:
-			a.take(-1)
-		}
-		body = append(body.int(kind), rest[:len(rest)-len(a.p)]...)
-		a.take(extra)
-	}
-	return nil, 0
-}
 
 // oneHost is the zk.HostProvider of a connection that is already open.
 type oneHost struct{}

@@ -1,4 +1,4 @@
-package zookeeper
+package zkclient
 
 import (
 	"cmp"
@@ -7,6 +7,26 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 )
+
+// ConfirmedAt returns the time from which the servers surely keep the session for its timeout.
+func (s *Session) ConfirmedAt() driver.Instant {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.trust.from
+}
+
+// recordReply records an answer. quorum is set if a quorum of the servers had to agree on it.
+func (s *Session) recordReply(sent driver.Instant, sc *serverConn, quorum bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.trust.useConn(sc.since) {
+		return
+	}
+	s.trust.answered(sent, driver.Now(), quorum)
+	if quorum {
+		s.trust.greeted(sc.since)
+	}
+}
 
 // trust finds the time of the last request that surely renewed the session. A server
 // reports its live sessions to the leader within half a tick, and a follower answers
@@ -44,10 +64,10 @@ func (t *trust) greeted(since driver.Instant) {
 func (t *trust) answered(sent, now driver.Instant, quorum bool) {
 	if quorum {
 		old := 0
-		for i, p := range t.heard {
+		for i, h := range t.heard {
 			// Check the answer's time too: after a stall, requests that were sent at
 			// different times reach the server together.
-			if p.sent.Add(t.lag).Reached(sent) && p.answered.Add(t.lag/2).Reached(sent) {
+			if h.sent.Add(t.lag).Reached(sent) && h.answered.Add(t.lag/2).Reached(sent) {
 				old = i + 1
 			}
 		}
@@ -57,17 +77,17 @@ func (t *trust) answered(sent, now driver.Instant, quorum bool) {
 		}
 	}
 	// After a stall many answers arrive at once, and their goroutines record them in any order.
-	i, same := slices.BinarySearchFunc(t.heard, sent, func(p heard, sent driver.Instant) int { return cmp.Compare(p.sent.Sub(sent), 0) })
+	i, same := slices.BinarySearchFunc(t.heard, sent, func(h heard, sent driver.Instant) int { return cmp.Compare(h.sent.Sub(sent), 0) })
 	// One of several requests that are close together is enough.
 	if !same && (i == 0 || sent.Sub(t.heard[i-1].sent) > t.lag/16) {
 		t.heard = slices.Insert(t.heard, i, heard{sent, now})
 	}
 }
 
-// minSessionTTL returns the shortest TTL that can be renewed in time: a proof is up to 2.5
+// MinTimeout returns the shortest session timeout that can be renewed in time: a proof is up to 2.5
 // ticks old when it arrives.
-func minSessionTTL(tick time.Duration) time.Duration { return 6 * tick }
+func MinTimeout(tick time.Duration) time.Duration { return 6 * tick }
 
-// maxIdleAge returns how old the last proof of an unused session may be for a new lock. The
-// next proof takes two ticks, and a third of the TTL must be left by then.
-func maxIdleAge(ttl time.Duration) time.Duration { return ttl / 3 }
+// MaxIdleAge returns how old the last proof of an unused session may be when its use begins. The
+// next proof takes two ticks, and a third of the timeout must be left by then.
+func MaxIdleAge(timeout time.Duration) time.Duration { return timeout / 3 }

@@ -1,4 +1,4 @@
-package zookeeper
+package zkclient
 
 import (
 	"errors"
@@ -11,28 +11,26 @@ import (
 
 // attempt is the result of connecting to one address.
 type attempt struct {
-	server endpoint
+	server Endpoint
 	origin // zero unless the server has shown it
 	err    error
 }
 
 // identities returns what each listed server has shown in attempts, or "".
-func (st *store) identities(attempts []attempt) (ids []string) {
+func (c *Client) identities(attempts []attempt) (ids []string) {
 	reached := make(map[string][]string) // addresses by name
 	for _, a := range attempts {
 		if !isUnreachable(a.err) {
-			reached[a.server.name] = append(reached[a.server.name], a.server.addr)
+			reached[a.server.Name] = append(reached[a.server.Name], a.server.Addr)
 		}
 	}
-	for _, name := range st.servers {
-		if st.isUnresolved(name) {
-			ids = append(ids, "")
-		}
+	for range c.Unresolved() {
+		ids = append(ids, "")
 	}
-	for _, e := range st.endpoints() {
+	for _, e := range c.Endpoints() {
 		if i := slices.IndexFunc(attempts, func(a attempt) bool { return a.server == e }); i < 0 {
 			ids = append(ids, "")
-		} else if !errclass.IsUnusedIPVersion(e.addr, reached[e.name]) {
+		} else if !errclass.IsUnusedIPVersion(e.Addr, reached[e.Name]) {
 			ids = append(ids, attempts[i].identity)
 		}
 	}
@@ -41,7 +39,7 @@ func (st *store) identities(attempts []attempt) (ids []string) {
 
 // roundError returns the most telling error of failed attempts. It is permanent only if every
 // server has refused for a permanent reason, at an address that DNS confirms.
-func (st *store) roundError(round []attempt, complete bool) error {
+func (c *Client) roundError(round []attempt, complete bool) error {
 	var telling error
 	var all []errclass.Attempt
 	for _, a := range round {
@@ -49,15 +47,13 @@ func (st *store) roundError(round []attempt, complete bool) error {
 		if telling == nil || !isUnreachable(err) {
 			telling = err
 		}
-		all = append(all, errclass.Attempt{Err: classifyError(err, st.o.Prefix), Host: a.server.name, Addr: a.server.addr})
+		all = append(all, errclass.Attempt{Err: Classify(err, c.config.Prefix), Host: a.server.Name, Addr: a.server.Addr})
 	}
-	if errors.Is(classifyError(telling, st.o.Prefix), lock.ErrUnavailable) {
+	if errors.Is(Classify(telling, c.config.Prefix), lock.ErrUnavailable) {
 		return telling
 	}
-	if !complete || slices.ContainsFunc(st.servers, st.isUnresolved) {
+	if !complete || len(c.Unresolved()) > 0 {
 		all = append(all, errclass.Attempt{Err: fmt.Errorf("%w: not all servers could be tried", lock.ErrUnavailable)})
 	}
-	return errclass.Doubt(st.dialer, errclass.Login(all...))
+	return errclass.Doubt(c.dialer, errclass.Login(all...))
 }
-
-func (st *store) isUnresolved(name string) bool { return len(st.dialer.Addrs(name)) == 0 }

@@ -1,0 +1,76 @@
+package zkclient
+
+import (
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// A follower that is cut off answers reads while the session moves to another server.
+func TestTrust_ReadOnReplacedConnection_ProvesNothing(t *testing.T) {
+	t.Parallel()
+	start := driver.Now()
+	s := &Session{trust: trust{from: start, lag: time.Second}}
+	old, next := &serverConn{since: start}, &serverConn{since: start.Add(time.Second)}
+	for _, sent := range []time.Duration{2 * time.Second, 3 * time.Second} {
+		s.recordReply(start.Add(sent), old, false)
+		s.recordReply(start.Add(time.Hour), next, true)
+		if got := s.ConfirmedAt().Sub(next.since); got != 0 {
+			t.Errorf("trust begins %v after the new handshake", got)
+		}
+	}
+}
+
+// A transaction proves what was sent two ticks before it, if the answer to that had
+// come a tick before it.
+func TestTrustLags(t *testing.T) {
+	start := driver.Now()
+	at := func(ms int) driver.Instant { return start.Add(time.Duration(ms) * time.Millisecond) }
+	for name, steps := range map[string][]struct {
+		sent, answered int
+		quorum         bool
+		want           int // trust counts from this
+	}{
+		"near": {
+			{100, 100, true, 0}, {200, 200, false, 0}, {499, 499, true, 0}, {500, 500, true, 100}, {1500, 1500, false, 100},
+			{1600, 1600, true, 499}, {1850, 1850, true, 499}, {1900, 1900, true, 1500}, {5000, 5000, false, 1500}, {5000, 5000, true, 1900},
+		},
+		"after a stall": { // in which all of them were on their way
+			{100, 1000, true, 0}, {600, 1000, true, 0}, {990, 1000, true, 0}, {1199, 1201, true, 0}, {1200, 1202, true, 600},
+		},
+		"after a stall, recorded in any order": {
+			{990, 1000, false, 0}, {100, 1000, false, 0}, {800, 1000, false, 0}, {600, 1000, false, 0}, {1199, 1201, true, 0},
+			{1200, 1202, true, 800}, {1390, 1392, true, 990},
+		},
+		"far away": {
+			{0, 500, true, 0}, {400, 900, true, 0}, {699, 1199, true, 0}, {700, 1200, true, 0}, {1200, 1700, true, 400},
+		},
+	} {
+		tr := trust{from: start, lag: 400 * time.Millisecond}
+		for _, step := range steps {
+			tr.answered(at(step.sent), at(step.answered), step.quorum)
+			if got := tr.from.Sub(start).Milliseconds(); got != int64(step.want) {
+				t.Errorf("%s: after a request at %d ms (quorum %v) trust counts from %d ms, want %d", name, step.sent, step.quorum, got, step.want)
+			}
+		}
+	}
+}
+
+func TestConfirmedAt_OnlyReads_DoesNotAdvance(t *testing.T) {
+	t.Parallel()
+	s := sessionOn(t, fakeServer(t, succeed))
+	for range 2 {
+		_, err := s.Get(t.Context(), "/")
+		must(t, err)
+		must(t, s.Sync(t.Context(), "/"))
+		time.Sleep(2 * tick) // until a write would prove them
+	}
+	if s.ConfirmedAt() != s.createdAt {
+		t.Error("reads have proven the session")
+	}
+	must(t, s.Delete(t.Context(), "/a", 0))
+	if s.ConfirmedAt() == s.createdAt {
+		t.Error("a write has proven nothing")
+	}
+}
