@@ -43,6 +43,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
@@ -72,10 +73,10 @@ func (o *Options) check() error {
 		o.Prefix = defaultPrefix
 	}
 	if len(o.Prefix) > maxPrefixLen {
-		return fmt.Errorf("%w: prefix of %d bytes exceeds the maximum of %d", lock.ErrInvalid, len(o.Prefix), maxPrefixLen)
+		return detail.Errorf(lock.ErrInvalid, "prefix of %d bytes exceeds the maximum of %d", len(o.Prefix), maxPrefixLen)
 	}
 	if i := strings.IndexFunc(o.Prefix, func(r rune) bool { return r > 127 || !keyescape.Plain(byte(r), keyescape.Marks+"/") }); i >= 0 {
-		return fmt.Errorf("%w: invalid character %q in prefix; use letters, digits and -_.:@+=,/", lock.ErrInvalid, o.Prefix[i:i+1])
+		return detail.Errorf(lock.ErrInvalid, "invalid character %q in prefix; use letters, digits and -_.:@+=,/", o.Prefix[i:i+1])
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
@@ -72,7 +72,7 @@ func parsePrefix(u *driver.URL) Options {
 	path := Options{Prefix: u.Path, LeadingSlash: u.Has("leading_slash") && o.LeadingSlash}
 	switch err := o.check(); {
 	case err != nil:
-		u.Mistake("%s", strings.TrimPrefix(err.Error(), lock.ErrInvalid.Error()+": "))
+		u.Mistake("%s", detail.Of(err))
 	case param == "" && u.Has("prefix"):
 		u.Mistake("prefix is empty; use prefix=NAME, or omit it for %q", defaultPrefix)
 	case slash && !o.LeadingSlash:

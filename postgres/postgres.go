@@ -47,6 +47,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
@@ -84,11 +85,11 @@ func (o *Options) check() error {
 		o.Prefix = defaultPrefix
 	}
 	if len(o.Prefix) > maxPrefixLen {
-		return fmt.Errorf("%w: prefix of %d bytes exceeds the maximum of %d", lock.ErrInvalid, len(o.Prefix), maxPrefixLen)
+		return detail.Errorf(lock.ErrInvalid, "prefix of %d bytes exceeds the maximum of %d", len(o.Prefix), maxPrefixLen)
 	}
 	for i := range len(o.Prefix) {
 		if o.Prefix[i] == 0 {
-			return fmt.Errorf("%w: prefix contains a zero byte", lock.ErrInvalid)
+			return detail.Errorf(lock.ErrInvalid, "prefix contains a zero byte")
 		}
 	}
 	if o.Logger == nil {

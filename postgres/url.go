@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/pgurl"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
@@ -24,7 +25,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	}
 	settings := pgurl.Read(u)
 	if err := o.check(); err != nil {
-		u.Mistake("%s", strings.TrimPrefix(err.Error(), lock.ErrInvalid.Error()+": "))
+		u.Mistake("%s", detail.Of(err))
 	}
 	if err := u.Check(); err != nil {
 		return nil, err

@@ -7,8 +7,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -57,7 +57,7 @@ func parseOptions(u *driver.URL) (Options, error) {
 		o.ACL = zk.WorldACL(zk.PermAll)
 	}
 	if err := o.check(); err != nil {
-		u.Mistake("%s", strings.TrimPrefix(err.Error(), lock.ErrInvalid.Error()+": "))
+		u.Mistake("%s", detail.Of(err))
 	}
 	return o, u.Check()
 }

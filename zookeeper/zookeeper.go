@@ -46,6 +46,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
@@ -87,14 +88,14 @@ func (o *Options) check() error {
 	}
 	o.Prefix = "/" + strings.Trim(o.Prefix, "/")
 	if len(o.Prefix) > maxPrefixLen {
-		return fmt.Errorf("%w: prefix of %d bytes exceeds the maximum of %d", lock.ErrInvalid, len(o.Prefix), maxPrefixLen)
+		return detail.Errorf(lock.ErrInvalid, "prefix of %d bytes exceeds the maximum of %d", len(o.Prefix), maxPrefixLen)
 	}
 	if i := strings.IndexFunc(o.Prefix, func(r rune) bool { return r > 127 || !keyescape.Plain(byte(r), keyescape.Marks+"/") }); i >= 0 {
-		return fmt.Errorf("%w: invalid character %q in prefix (allowed: letters, digits and -_.:@+=,/)", lock.ErrInvalid, o.Prefix[i:i+1])
+		return detail.Errorf(lock.ErrInvalid, "invalid character %q in prefix (allowed: letters, digits and -_.:@+=,/)", o.Prefix[i:i+1])
 	}
 	for part := range strings.SplitSeq(o.Prefix[1:], "/") {
 		if part == "" || part == "." || part == ".." {
-			return fmt.Errorf(`%w: prefix has an empty, "." or ".." path element`, lock.ErrInvalid)
+			return detail.Errorf(lock.ErrInvalid, `prefix has an empty, "." or ".." path element`)
 		}
 	}
 	if o.Tick == 0 {
@@ -102,9 +103,9 @@ func (o *Options) check() error {
 	}
 	switch {
 	case o.Tick < 10*time.Millisecond || o.Tick > time.Minute:
-		return fmt.Errorf("%w: tick %v is outside the range 10ms to 1m", lock.ErrInvalid, o.Tick)
+		return detail.Errorf(lock.ErrInvalid, "tick %v is outside the range 10ms to 1m", o.Tick)
 	case o.User == "" && o.Password != "", strings.Contains(o.User, ":"):
-		return fmt.Errorf("%w: digest authentication requires a user name, without colons", lock.ErrInvalid)
+		return detail.Errorf(lock.ErrInvalid, "digest authentication requires a user name, without colons")
 	}
 	return nil
 }

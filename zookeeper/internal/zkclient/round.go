@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
@@ -20,7 +21,7 @@ type attempt struct {
 func (c *Client) identities(attempts []attempt) (ids []string) {
 	reached := make(map[string][]string) // addresses by name
 	for _, a := range attempts {
-		if !isUnreachable(a.err) {
+		if !dialer.IsDialError(a.err) {
 			reached[a.server.Name] = append(reached[a.server.Name], a.server.Addr)
 		}
 	}
@@ -44,7 +45,7 @@ func (c *Client) roundError(round []attempt, complete bool) error {
 	var all []errclass.Attempt
 	for _, a := range round {
 		err := fmt.Errorf("%v: %w", a.server, a.err)
-		if telling == nil || !isUnreachable(err) {
+		if telling == nil || !dialer.IsDialError(err) {
 			telling = err
 		}
 		all = append(all, errclass.Attempt{Err: Classify(err, c.config.Prefix), Host: a.server.Name, Addr: a.server.Addr})
