@@ -34,7 +34,7 @@
 //	macOS      ~/Library/Application Support/interlock; for root /var/db/interlock
 //	Windows    %LocalAppData%\interlock
 //
-// The manual has the guarantees, sharing between users, maintenance and errors:
+// The manual has the limits, sharing between users, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/file.md
 package file
 

@@ -34,7 +34,7 @@
 // A URL may also have the parameters of [lock.Open], such as ttl. The TTL is from 2 s to
 // 30 days, in whole seconds.
 //
-// The manual has the Role, guarantees, maintenance and errors:
+// The manual has the Role, limits, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/kubernetes.md
 package kubernetes
 
@@ -69,7 +69,8 @@ type Client interface {
 // the error is [lock.ErrRefused], with the remedy.
 //
 // Use a TTL of 90 s or more: client-go may keep a dead connection for 45 s, and a rotated
-// token for 50 s. A Locker from a URL has no such delay.
+// token for 50 s. It also does not follow a host name that has moved, and must reconnect after
+// a timeout. A Locker from a URL has none of these limits. A fake clientset is refused.
 //
 //	locker, err := kubernetes.New(ctx, clientset.CoordinationV1(), kubernetes.Options{Namespace: "shop"})
 func New(ctx context.Context, client Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {

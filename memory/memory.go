@@ -23,7 +23,7 @@
 // The process has one store for each name and value of the parameter prefix: see [Named]. The
 // parameters of [lock.Open] apply too.
 //
-// The manual has the guarantees and troubleshooting:
+// Its page in the manual is:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/memory.md
 package memory
 

@@ -27,8 +27,10 @@
 //
 // A URL may also have the options of MongoDB's driver, such as replicaSet, authSource and tls, and
 // the parameters of [lock.Open], such as ttl. The TTL is from 1 s to 30 days.
+// Proxies, SSH tunnels and revocation lists are refused. tlsAllowInvalidHostnames also turns OCSP
+// off, and a client certificate whose key has a password is read only once.
 //
-// The manual has the role, guarantees, maintenance and errors:
+// The manual has the role, limits, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/mongodb.md
 package mongodb
 

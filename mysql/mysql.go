@@ -23,6 +23,7 @@
 //
 //	mysql://user:password@host:3306/database    also mariadb://; the database is optional
 //	mysqls://…                                  the same with verified TLS
+//	mysql://user@unix(/run/mysqld/mysqld.sock)/ a Unix socket
 //
 //	prefix=NAME                      see Options.Prefix
 //	ca=FILE, cert=FILE, key=FILE     the server's CA, and the client's certificate and key
@@ -30,7 +31,7 @@
 // A URL may also have ssl-mode, the driver's own parameters, and those of [lock.Open], such
 // as ttl. The TTL is from 1 s to 24 h in whole seconds, and cannot change while a lock is held.
 //
-// The manual has the guarantees, set-up, maintenance and errors:
+// The manual has the limits, set-up, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/mysql.md
 package mysql
 

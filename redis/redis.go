@@ -29,6 +29,9 @@
 // Each field of [Options] names its URL parameter. For TLS, ca, cert and key name PEM files. The
 // parameters of [lock.Open] apply too. The TTL can be from 100 ms to 30 days.
 //
+// A URL may also have tls_server_name, and the parameters of go-redis. Those for retries and replica
+// routing are ignored. With master_name, the login before the @ is that of the Sentinels.
+//
 // # Rights
 //
 // With prefix=app: an ACL user needs at least:
@@ -36,7 +39,7 @@
 //	~app:* &app:* +eval +evalsha +get +set +del +pttl +pexpire +time
 //	+zadd +zrem +zrange +zrank +hset +hget +hdel +publish +subscribe
 //
-// The manual has all parameters and rights, the server's settings, maintenance and troubleshooting:
+// The manual has further parameters and rights, the server's settings, maintenance and troubleshooting:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/redis.md
 package redis
 
@@ -81,6 +84,7 @@ type Options struct {
 	// RawKeys makes a lock's key exactly Prefix + name, with no default Prefix, so that the Locker
 	// excludes redsync, redislock and other users of SET NX on that key. Waiters then poll, as
 	// theirs do. Lockers with and without RawKeys do not exclude each other. In a URL: raw_keys.
+	// Tickets also need ACL rights on the keys that begin with Prefix + "interlock-resume:".
 	RawKeys bool
 }
 
@@ -109,6 +113,14 @@ func (o *Options) check() error {
 // options, pool limits, callbacks and hooks. With any other client, also a type that embeds one, it
 // sends pipelines, for which go-redis has a separate pool. Either way, blocking commands of the
 // application do not delay renewals. Hooks must not rewrite keys: use Options.Prefix.
+//
+// Add hooks before you call New, or make them obey ctx. With TLS, set TLSConfig.ServerName, or
+// the Locker cannot reconnect during a DNS outage.
+//
+// A Client with streamed credentials or without deadlines uses that pipeline pool too. Locks can be
+// lost if the pool is disabled or exhausted (PipelinePoolSize), or if go-redis cannot reconnect.
+// Set ConnMaxLifetime to follow a host name that moves. With Sentinels, keep ReadTimeout and
+// MaxRetries low, because a dead Sentinel delays each renewal.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
 // client, for a client that spreads keys over independent servers (a Ring) and for bad

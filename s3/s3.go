@@ -26,6 +26,7 @@
 //	endpoint=https://HOST:PORT  a compatible server
 //	path_style=false            puts the bucket before the endpoint's host name
 //	profile=NAME                of ~/.aws/config
+//	fips=true, dualstack=true   those endpoints of Amazon's
 //	ca=FILE, cert=FILE, key=FILE  for TLS
 //	prefix=interlock            see Options.Prefix
 //	ssetype=AES256              see Options.SSEType
@@ -34,7 +35,7 @@
 // A URL may also have the parameters of [lock.Open], such as ttl. The TTL is from 2 s to
 // 30 days, in whole seconds.
 //
-// The manual has the policy, costs, guarantees, maintenance and errors:
+// The manual has the policy, costs, limits, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/s3.md
 package s3
 
@@ -64,6 +65,7 @@ type Options struct {
 
 	// SSEType is the server-side encryption that each write asks for, as a bucket's policy may
 	// require: "AES256", "aws:kms" or "aws:kms:dsse". If empty, the bucket's default applies.
+	// Keys that the client provides (SSE-C) are not supported.
 	SSEType string
 
 	// KMSKeyID is the ID, alias or ARN of the KMS key for that. It makes "aws:kms" the default SSEType.
@@ -74,6 +76,10 @@ type Options struct {
 // retries. Within ctx it tests the bucket with objects of its own. A missing bucket or right is
 // [lock.ErrRefused], with the remedy. A server whose conditions are ignored or not atomic is
 // [lock.ErrUnsupported].
+//
+// Unlike a Locker from a URL, client cannot reconnect during a DNS outage, and does not follow a
+// host name that has moved. If it sends only one request at a time, New cannot test that conditions
+// are atomic, and logs a warning.
 //
 //	locker, err := s3.New(ctx, awss3.NewFromConfig(config), s3.Options{Bucket: "shop", Folder: "locks"})
 func New(ctx context.Context, client *awss3.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {

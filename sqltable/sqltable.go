@@ -32,7 +32,7 @@
 // A URL may also have the database's connection parameters, and those of [lock.Open], such as
 // ttl. The TTL is from 1 s to 30 days. For a pgx pool, use postgres.NewTable.
 //
-// The manual has the guarantees, set-up, maintenance and errors:
+// The manual has the limits, set-up, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/sqltable.md
 package sqltable
 
@@ -93,6 +93,14 @@ type Options struct {
 //
 // The Locker keeps one of db's connections until Close, so that it can renew its locks
 // while the application uses all others. So db must allow at least two.
+//
+// db must use autocommit, and an in-memory SQLite database is refused. With MySQL's driver, set
+// interpolateParams=true to save a round trip, and on MySQL itself innodb_lock_wait_timeout=1, so
+// that calls can share a commit. Before MySQL 8.0 and MariaDB 10.6, or with binlog_format=STATEMENT,
+// only renewals do, and Close can release no more than a few thousand locks in time.
+//
+// Drivers cancel a statement that times out, which can crash PgBouncer 1.18 while Postgres
+// restarts.
 func New(ctx context.Context, db *sql.DB, d Dialect, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
 	s, err := NewBackend(ctx, db, d, o)
 	if err != nil {
