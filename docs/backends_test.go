@@ -14,34 +14,27 @@ import (
 // TestBackendPages wants the same headings, and the same table of guarantees, of
 // each page.
 func TestBackendPages(t *testing.T) {
-	rows := []string{
-		"TTL", "A dead holder blocks others for", "A holder learns of a loss", "Order of waiters", "Several holders", "Fencing", "Jobs",
-		"Rights needed", "Refused",
-	}
+	rows := []string{"TTL", "A dead holder blocks others for", "Rights needed"}
 	for _, backend := range []string{"memory", "file", "redis", "redlock", "etcd", "zookeeper", "postgres", "mysql", "sqltable", "kubernetes", "s3", "mongodb"} {
 		t.Run(backend, func(t *testing.T) {
-			want := []string{"Connect", "Guarantees", "Set up", "Maintenance", "Troubleshooting"}
-			subheadings := map[string]string{"Connect": "Options", "Guarantees": "What breaks it", "Maintenance": "What to expect"}
-			if backend == "memory" { // it has nothing to set up or maintain
-				want = []string{"Connect", "Guarantees", "Troubleshooting"}
-				delete(subheadings, "Maintenance")
+			want := []string{"Connect", "Set up", "Limits", "What breaks it", "Maintenance", "Troubleshooting"}
+			if backend == "memory" { // it has nothing to configure or maintain
+				want = []string{"Connect", "What breaks it"}
 			}
+			parts := strings.Split(withoutCode(read(t, "backends/"+backend+".md")), "\n## ")
+			introduction, sections := parts[0], parts[1:]
 			var have []string
-			text := map[string]string{} // by heading
-			for _, part := range strings.Split(withoutCode(read(t, "backends/"+backend+".md")), "\n## ")[1:] {
-				heading, _, _ := strings.Cut(part, "\n")
+			for _, section := range sections {
+				heading, _, _ := strings.Cut(section, "\n")
 				have = append(have, heading)
-				text[heading] = part
 			}
 			if !slices.Equal(have, want) {
 				t.Fatalf("the page has the headings %q, want %q", have, want)
 			}
-			for heading, sub := range subheadings {
-				if !strings.Contains(text[heading], "\n### "+sub+"\n") {
-					t.Errorf("%q has no subheading %q", heading, sub)
-				}
+			if backend != "memory" && !strings.Contains(sections[0], "\n### Options\n") {
+				t.Error(`"Connect" has no subheading "Options"`)
 			}
-			_, table, _ := strings.Cut(text["Guarantees"], "|---|---|\n")
+			_, table, _ := strings.Cut(introduction, "|---|---|\n")
 			table, _, _ = strings.Cut(table, "\n\n")
 			have = nil
 			for _, m := range regexp.MustCompile(`(?m)^\| ([^|]+) \|`).FindAllStringSubmatch(table, -1) {
@@ -55,7 +48,7 @@ func TestBackendPages(t *testing.T) {
 }
 
 // TestParameters compares the parameters on a backend's page, and the Locker's in
-// urls.md, with those that a URL of the backend may have.
+// start.md, with those that a URL of the backend may have.
 func TestParameters(t *testing.T) {
 	first := regexp.MustCompile("(?m)^\\| (`[^|]*`) \\|")
 	listed := func(page, after, until string) (names []string) {
@@ -72,7 +65,7 @@ func TestParameters(t *testing.T) {
 		}
 		return names
 	}
-	lockers := listed("urls.md", "| parameter |", "\n\n")
+	lockers := listed("start.md", "| parameter |", "\n\n")
 	for backend, url := range map[string]string{
 		"memory": "memory://x", "file": "file:///x", "redis": "redis://127.0.0.1:1", "etcd": "etcd://127.0.0.1:1",
 		"zookeeper": "zookeeper://127.0.0.1:1", "postgres": "postgres://127.0.0.1:1/x",
@@ -89,7 +82,7 @@ func TestParameters(t *testing.T) {
 		have = slices.Compact(have) // a page may explain a common parameter
 		slices.Sort(want)
 		if !slices.Equal(have, want) {
-			t.Errorf("backends/%s.md and urls.md name the parameters\n%q, a URL may have\n%q", backend, have, want)
+			t.Errorf("backends/%s.md and start.md name the parameters\n%q, a URL may have\n%q", backend, have, want)
 		}
 	}
 }
