@@ -106,7 +106,11 @@ var (
 //
 // On Postgres, a name without a schema is ambiguous if another role has a table of that name
 // in its own schema. Every method then returns [lock.ErrRefused]. A name with a schema means
-// only that table. See https://github.com/interlock-go/lock/blob/main/docs/storage.md.
+// only that table. See
+// https://github.com/interlock-go/lock/blob/main/docs/fencing.md#where-the-tokens-are.
+//
+// Tables in a schema for each tenant are separate fences if one role owns them all, and no such
+// schema is named after a role.
 func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 
 // IdleTimeout returns a copy of d with another limit on the pause between two statements of
@@ -116,11 +120,13 @@ func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 //
 // The default is the TTL of the lock that ctx comes from, or [lock.DefaultTTL]. On MySQL only
 // Write, WriteShared and Raise set the limit, which there also applies within a statement.
-// SQLite has none.
+// With Check or CheckShared, set the session's wait_timeout, net_read_timeout and
+// net_write_timeout yourself. SQLite has no limit.
 //
 // Postgres cannot limit a pause within a statement, such as COPY. Unless the limit is 0, a
-// writer with a greater token ends such a transaction instead: see
-// https://github.com/interlock-go/lock/blob/main/docs/storage.md.
+// writer with a greater token ends such a transaction instead, for the first 16 resources that
+// the transaction has checked. It needs the same role, or pg_signal_backend and
+// pg_read_all_stats.
 func (d SQL) IdleTimeout(limit time.Duration) SQL { return SQL{d.table.WithIdleTimeout(limit)} }
 
 // Schema returns the statement that creates the table if it does not exist.
@@ -169,6 +175,10 @@ func (d SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token lock.
 // CheckTx is [SQL.Check] for a wrapped transaction. Inside a GORM transaction:
 //
 //	err := fence.Postgres.CheckTx(ctx, tx.Statement.ConnPool.(fence.Tx), "sku:42", token)
+//
+// Pass a transaction of sqlx or bun as it is, not inside a type of your own. bun's pgdriver
+// ignores a cancelled ctx, and gives up on a statement after 10 s. So give ctx a deadline, and
+// set read_timeout above the longest wait for another holder.
 func (d SQL) CheckTx(ctx context.Context, tx Tx, resource string, token lock.Token) error {
 	return d.check(ctx, tx, fencing.Transferable, resource, token)
 }

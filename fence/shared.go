@@ -17,6 +17,11 @@ import (
 //
 // The first call with a new token raises it in a separate transaction, so it stays raised if
 // write fails. On SQLite, which has one writer at a time, WriteShared is the same as Write.
+//
+// On Postgres, use READ COMMITTED: at a higher level, a Write or Check that has waited for shared
+// transactions can miss their writes. A transaction shares only its first 16 resources, and none
+// if the role may not use advisory locks, PL/pgSQL or pg_locks. Overlapping transactions use up
+// multixact IDs, so at hundreds a second, watch the size of pg_multixact.
 func (d SQL) WriteShared(ctx context.Context, db *sql.DB, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
 	leave, err := d.enter(db, resource, token, write)
 	if err != nil {
@@ -35,6 +40,9 @@ func (d SQL) WriteShared(ctx context.Context, db *sql.DB, resource string, token
 // Call [SQL.Raise] once with each new token, before these transactions begin. Otherwise
 // CheckShared returns [lock.ErrInvalid]. So does a later Check of the resource in tx, which
 // could deadlock. On SQLite, CheckShared is the same as CheckTx.
+//
+// Finish tx in the goroutine that checked it, whose next transaction may otherwise be refused
+// as a nested call.
 func (d SQL) CheckShared(ctx context.Context, tx Tx, resource string, token lock.Token) error {
 	return d.check(ctx, tx, fencing.Shared, resource, token)
 }

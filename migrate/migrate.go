@@ -58,6 +58,8 @@ import "github.com/interlock-go/lock"
 //   - Package once keeps its records on both stores, or on the one that can, and the later
 //     record counts. Before you drop the old store, let every job succeed once, or copy its
 //     record with "interlock copy-records".
+//   - Inspect and List may show a waiter as a holder while it has one of its two locks. If a
+//     store keeps no owner labels, they show each holder twice.
 //   - A lock cannot be detached.
 //   - Every Handle has a deadline. But on a store whose locks do not expire (see
 //     Guarantees.Ends), the name stays locked after that deadline.

@@ -14,10 +14,19 @@
 //  3. a container in a local Docker engine, through testcontainers-go.
 //
 // INTERLOCK_SERVERS=env, process or container allows only that source. A store that cannot
-// start fails the test; nothing is skipped. The [guide] lists all settings.
+// start fails the test; nothing is skipped. The [guide] lists the programs and images.
+//
+// If your login to a running server is limited to a prefix, put that in its URL. Counters of
+// fencing tokens stay on that server after the test.
+//
+// INTERLOCK_REDIS_IMAGE, and likewise ETCD, ZOOKEEPER and POSTGRES, selects another image that
+// is laid out like the official one. To work offline, set INTERLOCK_PULL=never and
+// TESTCONTAINERS_RYUK_DISABLED=true. Servers listen only on 127.0.0.1, so a test that itself runs
+// in a container needs the host's network and TESTCONTAINERS_HOST_OVERRIDE=127.0.0.1.
 //
 // The servers that it starts are local and not replicated, so they show nothing of a
-// failover or of your network's latency.
+// failover or of your network's latency. Its ZooKeeper accepts TTLs that one with default
+// settings refuses.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md
 package storetest
