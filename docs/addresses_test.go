@@ -17,7 +17,9 @@ import (
 const released = `
 	design.md endings.md faults.md fencing.md format.md jobs.md leader.md migrating.md moving-in.md
 	production.md#what-to-watch services.md speed.md start.md testing.md#compare-stores upgrading.md
-	urls.md#swap-stores-by-config writing.md
+	urls.md#swap-stores-by-config writing.md config.md locks.md record.md storage.md
+	../README.md#stores internals/format.md internals/matrix.md internals/record.md
+	internals/speed.md internals/writing.md
 	backends/etcd.md backends/file.md backends/kubernetes.md backends/memory.md
 	backends/mongodb.md#set-up backends/mysql.md backends/postgres.md backends/redis.md
 	backends/redlock.md backends/s3.md#set-up backends/s3.md#what-breaks-it backends/sqltable.md
@@ -26,6 +28,21 @@ const released = `
 func TestAddresses_OfReleases_Exist(t *testing.T) {
 	for address := range strings.FieldsSeq(released) {
 		checkAddress(t, "a release", address)
+	}
+}
+
+// A pointer is a page that only keeps a released address working.
+func TestIndex_ListsPagesButNoPointers(t *testing.T) {
+	index := read(t, "README.md")
+	pointer := regexp.MustCompile(`\A(#+ .*\n\nSee .*\n+)+\z`)
+	for _, page := range pages(t) {
+		if page == "README.md" || strings.HasPrefix(page, "..") {
+			continue
+		}
+		listed := strings.Contains(index, "]("+filepath.ToSlash(page))
+		if want := !pointer.MatchString(read(t, page)); listed != want {
+			t.Errorf("the index lists %s: got %t, want %t", page, listed, want)
+		}
 	}
 }
 

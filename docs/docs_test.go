@@ -3,7 +3,6 @@
 package docs
 
 import (
-	"flag"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
-
-var update = flag.Bool("update", false, "write what is made from the code into the pages")
 
 // pages returns the paths of all pages, from this directory.
 func pages(t *testing.T) []string {
@@ -47,47 +44,46 @@ func read(t *testing.T, path string) string {
 	return strings.ReplaceAll(string(text), "\r\n", "\n")
 }
 
-// section is what stands between the comments "<!-- name: … -->" and
-// "<!-- /name -->" of a page.
-type section struct{ path, before, text, after string }
-
-func sectionOf(t *testing.T, path, name string) section {
-	t.Helper()
-	page := read(t, path)
-	begin := regexp.MustCompile(`<!-- ` + name + `:[^\n]*-->\n`).FindStringIndex(page)
-	end := strings.Index(page, "<!-- /"+name+" -->")
-	if begin == nil || end < begin[1] {
-		t.Fatalf("%s has no section between <!-- %s: … --> and <!-- /%[2]s -->", path, name)
-	}
-	return section{path, page[:begin[1]], page[begin[1]:end], page[end:]}
-}
-
-// replace writes another text if the test is to update.
-func (s section) replace(t *testing.T, text string) {
-	t.Helper()
-	switch {
-	case s.text == text:
-	case *update:
-		if err := os.WriteFile(s.path, []byte(s.before+text+s.after), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	default:
-		t.Errorf("%s is out of date (go test ./docs -update writes it); want:\n%s", s.path, text)
-	}
-}
-
-// TestCommandHelp compares docs/command.md with the command's own help.
+// The pages name only flags and exit codes that the command's help has.
 func TestCommandHelp(t *testing.T) {
 	expect.Slow(t)
-	program := filepath.Join(t.TempDir(), "interlock")
+	program := filepath.Join(t.TempDir(), "interlock.exe") // Windows needs the suffix
 	if out, err := exec.CommandContext(t.Context(), "go", "build", expect.RaceFlag(), "-ldflags=-s -w", "-o", program, "../cmd/interlock").CombinedOutput(); err != nil {
 		t.Fatalf("building the command: %v\n%s", err, out)
 	}
-	out, err := exec.CommandContext(t.Context(), program, "run", "--help").Output()
-	if err != nil {
-		t.Fatalf("interlock run --help: %v", err)
+	helps := map[string]string{}
+	help := func(subcommand string) string {
+		if helps[subcommand] == "" {
+			out, err := exec.CommandContext(t.Context(), program, subcommand, "--help").Output()
+			if err != nil {
+				t.Fatalf("interlock %s --help: %v", subcommand, err)
+			}
+			helps[subcommand] = string(out)
+		}
+		return helps[subcommand]
 	}
-	sectionOf(t, "command.md", "help").replace(t, "```text\n"+string(out)+"```\n")
+
+	call := regexp.MustCompile("(?m)(?:^|[`(]|bin/)interlock ([a-z][a-z-]+)([^`|\n]*)")
+	flags := regexp.MustCompile(`--[a-z][a-z-]+`)
+	for _, page := range pages(t) {
+		for _, m := range call.FindAllStringSubmatch(read(t, page), -1) {
+			own, _, _ := strings.Cut(m[2], " -- ")
+			for _, flag := range flags.FindAllString(own, -1) {
+				if !strings.Contains(help(m[1]), " "+flag+" ") {
+					t.Errorf("%s: interlock %s has no flag %s", page, m[1], flag)
+				}
+			}
+		}
+	}
+	codes := regexp.MustCompile(`(?m)^\| (\d+) \|`).FindAllStringSubmatch(read(t, "command.md"), -1)
+	if len(helps) == 0 || len(codes) == 0 {
+		t.Fatalf("found %d subcommands and %d exit codes: are the patterns wrong?", len(helps), len(codes))
+	}
+	for _, m := range codes {
+		if !strings.Contains(help("run"), " "+m[1]+"  ") {
+			t.Errorf("command.md: interlock run has no exit code %s", m[1])
+		}
+	}
 }
 
 // TestLinks wants each relative link to lead to a file, and to a heading if it

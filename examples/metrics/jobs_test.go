@@ -15,9 +15,9 @@ import (
 	"github.com/interlock-go/lock/locktest"
 )
 
-// The rule in docs/periods.md must use the names that Prometheus sees.
+// The rule in docs/jobs.md must use the names that Prometheus sees.
 func TestAlertRule_MatchesSeries(t *testing.T) {
-	page, err := os.ReadFile("../../docs/periods.md")
+	page, err := os.ReadFile("../../docs/jobs.md")
 	selectors := regexp.MustCompile(`(interlock_\w+)\{(.*?)\}`).FindAllStringSubmatch(string(page), -1)
 	if len(selectors) == 0 {
 		t.Fatalf("found no rule: %v", err)

@@ -82,7 +82,7 @@ func parseQuery(t *testing.T, query string) url.Values {
 }
 
 func TestEveryParameterIsCovered(t *testing.T) {
-	common := documentedParameters(t, "../../docs/urls.md")
+	common := documentedParameters(t, "../../docs/start.md")
 	for store := range stores {
 		query := refused[store]
 		for _, v := range variants {

@@ -12,7 +12,7 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-// The scripts of the CI workflow in the docs.
+// The scripts of the CI workflow in examples/github-actions.
 const (
 	migrateStep = iota
 	deployStep
@@ -27,7 +27,7 @@ type workflow struct {
 }
 
 func newWorkflow(t *testing.T) workflow {
-	page := readFile(t, "../../docs/pipelines.md")
+	page := readFile(t, "../../examples/github-actions/deploy.yml")
 	if regexp.MustCompile(`if: .*(outputs|TICKET)`).MatchString(page) {
 		t.Error("the workflow skips a job or a step if the ticket is missing")
 	}

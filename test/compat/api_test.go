@@ -174,16 +174,21 @@ func checkAPI(old, current *apidiff.Module, exceptions []string, guide string) e
 	return errors.New(strings.Join(slices.Compact(problems), "\n"))
 }
 
+// upgradeGuide returns docs/upgrading.md, and its continuation for older releases.
+func upgradeGuide(t *testing.T) string {
+	return read(t, "../../docs/upgrading.md") + read(t, "../../docs/internals/older-releases.md")
+}
+
 func TestAPI(t *testing.T) {
 	current := publicAPI(t, today(t))
 	exceptions := map[string][]string{}
 	for _, row := range readTable(t, "exceptions.txt") {
 		exceptions[row[0]] = append(exceptions[row[0]], strings.Join(row[1:], " "))
 	}
-	guide, _ := os.ReadFile("../../docs/upgrading.md") // if it is missing, it names no exception
+	guide := upgradeGuide(t)
 	for _, r := range releases(t) {
 		t.Run(r.name, func(t *testing.T) {
-			must(t, checkAPI(publicAPI(t, r), current, exceptions[r.name], string(guide)))
+			must(t, checkAPI(publicAPI(t, r), current, exceptions[r.name], guide))
 		})
 	}
 	t.Run("planted", func(t *testing.T) {

@@ -15,7 +15,7 @@ type exception struct {
 	releases string
 	// line and fact are patterns for the invocation, and for what it no longer does.
 	line, fact string
-	// reason is a quotation from docs/upgrading.md or CHANGELOG.md.
+	// reason is a quotation from upgradeGuide or CHANGELOG.md.
 	reason string
 }
 

@@ -66,7 +66,7 @@ func checkInvocations(t *testing.T, r version, current string, isLast bool) {
 	lines := slices.Concat(accepted...)
 	t.Logf("compared %d invocations in %d scripts", len(lines), len(scripts))
 	errs := []error{help.checkCoverage(lines)}
-	pages := read(t, "../../docs/upgrading.md") + read(t, "../../CHANGELOG.md")
+	pages := upgradeGuide(t) + read(t, "../../CHANGELOG.md")
 	for _, e := range exceptions {
 		errs = append(errs, e.checkReason(pages))
 		if !*sample {

@@ -138,7 +138,7 @@ func store(tokens bool, options ...string) func(*testing.T, server, build, build
 		note := ""
 		for _, option := range options {
 			// The one flock that stops such a release marks a writer for later ones.
-			// docs/upgrading.md says to use Shared on files only after it is gone.
+			// docs/internals/older-releases.md says to use Shared on files only after it is gone.
 			if strings.HasPrefix(url, "file:") && old.lacks("shared") {
 				caught(t, checkExclusion(new1, old1, option), "want held, got ok")
 				note = "; Shared is unsafe"

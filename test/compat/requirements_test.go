@@ -152,13 +152,13 @@ func TestOldestVersions_Documented(t *testing.T) {
 			direct[m[1]] = m[2]
 		}
 	}
-	rows := regexp.MustCompile("(?m)^\\| `(\\S+)` \\| (v\\S+) \\|").FindAllStringSubmatch(read(t, "../../docs/start.md"), -1)
+	rows := regexp.MustCompile("(?m)^\\| `(\\S+)` \\| (v\\S+) \\|").FindAllStringSubmatch(read(t, "../../docs/upgrading.md"), -1)
 	if len(rows) == 0 {
-		t.Fatal("docs/start.md has no table of versions")
+		t.Fatal("docs/upgrading.md has no table of versions")
 	}
 	for _, row := range rows {
 		if direct[row[1]] != row[2] {
-			t.Errorf("docs/start.md has %s %s, and go.mod has %q", row[1], row[2], direct[row[1]])
+			t.Errorf("docs/upgrading.md has %s %s, and go.mod has %q", row[1], row[2], direct[row[1]])
 		}
 	}
 }

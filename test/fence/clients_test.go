@@ -63,7 +63,7 @@ var (
 	}
 )
 
-// libraryClient makes the calls that docs/storage.md lists for a library.
+// libraryClient makes the calls that docs/fencing.md lists for a library.
 type libraryClient struct {
 	*database   // for what a test prepares and observes
 	transact    func(ctx context.Context, f func(libraryTx) error) error

@@ -20,7 +20,7 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// updateStock is the recipe in docs/storage.md.
+// updateStock is the recipe in docs/fencing.md.
 func updateStock(ctx context.Context, db *sql.DB, sku string, token lock.Token, change func(n int) (int, error)) error {
 	if err := fence.Presentable(sku, token); err != nil {
 		return err // lock.ErrNoToken for a lock without a token
@@ -53,7 +53,7 @@ func updateStock(ctx context.Context, db *sql.DB, sku string, token lock.Token, 
 	return tx.Commit()
 }
 
-const storagePage = "../../docs/storage.md"
+const fencingPage = "../../docs/fencing.md"
 
 // printed returns the first match of pattern in a file.
 func printed(t *testing.T, path, pattern string) string {
@@ -69,8 +69,8 @@ func printed(t *testing.T, path, pattern string) string {
 
 func TestOwnColumn_PageHasTheTestedCode(t *testing.T) {
 	const recipe = `(?ms)^func updateStock\(.*?^}`
-	if want := printed(t, "column_test.go", recipe); printed(t, storagePage, recipe) != want {
-		t.Errorf("%s must have:\n%s", storagePage, want)
+	if want := printed(t, "column_test.go", recipe); printed(t, fencingPage, recipe) != want {
+		t.Errorf("%s must have:\n%s", fencingPage, want)
 	}
 }
 
@@ -105,7 +105,7 @@ func openForRecipe(t *testing.T, d database) *sql.DB {
 	if d.SQL == fence.SQLite {
 		edit = strings.NewReplacer("FOR UPDATE", "")
 		path, _, _ := strings.Cut(d.dsn, "?")
-		d.dsn = path + printed(t, storagePage, `\?_txlock=[\w&=()]+`)
+		d.dsn = path + printed(t, fencingPage, `\?_txlock=[\w&=()]+`)
 	}
 	db := sql.OpenDB(editingConnector{d.Driver(), d.dsn, edit})
 	t.Cleanup(func() { _ = db.Close() })
@@ -123,7 +123,7 @@ func (stockModel) TableName() string { return "stock" }
 
 func testOwnColumn(t *testing.T, create func(*testing.T) *database) {
 	for name, addColumn := range map[string]func(*testing.T, *database){
-		"ALTER TABLE": func(t *testing.T, d *database) { exec(t, d.DB, printed(t, storagePage, `ALTER TABLE stock .*`)) },
+		"ALTER TABLE": func(t *testing.T, d *database) { exec(t, d.DB, printed(t, fencingPage, `ALTER TABLE stock .*`)) },
 		"GORM": func(t *testing.T, d *database) {
 			if d.SQL == fence.SQLite { // see openGORM: AutoMigrate would look for the column in MySQL's catalog
 				must(t, openGORM(t, d, false).Migrator().AddColumn(&stockModel{}, "LastToken"))

@@ -114,7 +114,7 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 		sqlWriter(t, fence.Postgres.Table("worker.interlock_fence"), admin).refuses(t, 8)
 		exec(t, admin, "REVOKE api FROM worker; UPDATE worker.interlock_fence SET token = 11")
 
-		page, err := os.ReadFile("../../docs/storage.md")
+		page, err := os.ReadFile("../../docs/fencing.md")
 		must(t, err)
 		_, merge, _ := strings.Cut(string(page), "To merge the tables")
 		_, merge, _ = strings.Cut(merge, "```sql")

@@ -25,7 +25,7 @@ const (
 // holdManyLocks makes the holder keep them like its others, and the rival try one now and then.
 func holdManyLocks(c *Cell) {
 	k := exclusiveKind
-	if onPage("s3", "kubernetes")(c.setup) { // each renewal is a request, so docs/scaling.md asks for a longer TTL
+	if onPage("s3", "kubernetes")(c.setup) { // each renewal is a request, so docs/production.md asks for a longer TTL
 		k.option = lock.TTL(2 * time.Minute)
 	}
 	holder, ctx := c.instance("holder"), c.Bounded()

@@ -97,7 +97,7 @@ func TestLeaseRenew_FellowHoldersCollide_NoneIsLate(t *testing.T) {
 	shareSemaphore(t, "mongodb", 25, 200*time.Millisecond)
 }
 
-// These have a TTL of five round trips for each Locker. docs/scaling.md asks for six.
+// These have a TTL of five round trips for each Locker. docs/production.md asks for six.
 func TestLeaseRenew_MostHolders_Long(t *testing.T) {
 	shareSemaphore(t, "s3", 100, 60*time.Millisecond)
 	shareSemaphore(t, "s3", 200, 30*time.Millisecond) // holders behave alike on Kubernetes
