@@ -52,24 +52,30 @@ func shellLines(language, block string) []string {
 }
 
 func recipes(t *testing.T) (all []recipe) {
+	add := func(source, text string) {
+		before := len(all)
+		for _, block := range codeBlock.FindAllStringSubmatch(text, -1) {
+			var prelude []string
+			for _, line := range shellLines(block[1], block[2]) {
+				line = strings.TrimSpace(comment.ReplaceAllString(line, ""))
+				r := recipe{fmt.Sprint(source, "-", len(all)-before), strings.Join(prelude, "\n"), line}
+				same := func(o recipe) bool { return o.prelude == r.prelude && o.text == r.text }
+				if prepares.MatchString(line) {
+					prelude = append(prelude, line)
+				} else if callsInterlock.MatchString(line) && !strings.HasPrefix(line, "etcdctl ") && !slices.ContainsFunc(all, same) {
+					all = append(all, r)
+				}
+			}
+		}
+	}
+	help, err := exec.CommandContext(t.Context(), command, "run", "--help").Output()
+	must(t, err)
+	add("help", "```text\n"+string(help)+"```")
 	for _, pattern := range []string{"../../README.md", "../../docs/*.md", "../../docs/backends/*.md"} {
 		pages, err := filepath.Glob(pattern)
 		must(t, err)
 		for _, page := range pages {
-			before := len(all)
-			for _, block := range codeBlock.FindAllStringSubmatch(readFile(t, page), -1) {
-				var prelude []string
-				for _, line := range shellLines(block[1], block[2]) {
-					line = strings.TrimSpace(comment.ReplaceAllString(line, ""))
-					r := recipe{fmt.Sprint(filepath.Base(page), "-", len(all)-before), strings.Join(prelude, "\n"), line}
-					same := func(o recipe) bool { return o.prelude == r.prelude && o.text == r.text }
-					if prepares.MatchString(line) {
-						prelude = append(prelude, line)
-					} else if callsInterlock.MatchString(line) && !strings.HasPrefix(line, "etcdctl ") && !slices.ContainsFunc(all, same) {
-						all = append(all, r)
-					}
-				}
-			}
+			add(filepath.Base(page), readFile(t, page))
 		}
 	}
 	return all
@@ -214,6 +220,11 @@ func (r recipe) check(t *testing.T) {
 			p.exits(0).prints(name)
 		default:
 			p.exits(0).prints(fmt.Sprint(":", holder.cmd.Process.Pid)) // the default owner
+		}
+	case strings.Contains(r.text, "--shared"):
+		w.start(shell).exits(0)
+		if got := parseJournal(t, readFile(t, string(w.journal))); len(got) != 2 || got[0].slot != -1 {
+			t.Errorf("the journal has %v, want one run as a reader", got)
 		}
 	case strings.Contains(r.text, "interlock run"):
 		w.start(shell).exits(0)
