@@ -95,6 +95,10 @@ func (o *Options) keyPrefix() string {
 //
 // A nil client and bad Options are [lock.ErrInvalid]; servers that do not answer
 // are [lock.ErrUnavailable]; etcd's grpc-proxy is [lock.ErrUnsupported].
+//
+// Set the client's DialKeepAliveTime and DialKeepAliveTimeout, or a silent connection can cost
+// locks. If an endpoint leads to another cluster, the Locker accepts no lock from it, but that
+// cluster gets the client's login, and its errors can end a lock early.
 func New(ctx context.Context, client *clientv3.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
 	st, err := NewBackend(ctx, client, o)
 	if err != nil {

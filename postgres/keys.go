@@ -12,7 +12,8 @@ import (
 )
 
 // Key returns the name of the advisory lock n, which other programs take with
-// pg_advisory_lock(n). It does not depend on the Prefix. All other names are hashed.
+// pg_advisory_lock(n). It does not depend on the Prefix. All other names are hashed to 64 bits,
+// and two with the same hash exclude each other.
 func Key(n int64) string { return rawKeyPrefix + strconv.FormatInt(n, 10) + ")" }
 
 const rawKeyPrefix = "postgres.Key("

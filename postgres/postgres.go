@@ -32,7 +32,10 @@
 // The TTL is from 1 s to 24 h, and cannot change while a lock is held. A Locker can use at
 // most four different TTLs at a time.
 //
-// The manual has the guarantees, set-up, maintenance and errors:
+// Settings that could weaken locks, such as statement_timeout, synchronous_commit and role, are
+// ignored. sslcrl, requirepeer and gssencmode=require are refused, because pgx cannot enforce them.
+//
+// The manual has the limits, set-up, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/postgres.md
 package postgres
 
@@ -100,7 +103,8 @@ func (o *Options) check() error {
 
 // New returns a Locker for pool's database. It takes no connection from the pool, but
 // makes its own, with the pool's configuration and its BeforeConnect. Within ctx it makes
-// the first one, and checks what the server can do.
+// the first one, and checks what the server can do. The pool's AfterConnect and tracer are not
+// used. BeforeConnect and LookupFunc must return within 15 s.
 //
 // A nil pool and bad Options are [lock.ErrInvalid]; a standby, and a pooler that
 // does not keep sessions apart, are [lock.ErrUnsupported]; a server that does

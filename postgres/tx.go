@@ -26,7 +26,7 @@ import (
 // ErrUnsupported.
 //
 // If it returns an error, the transaction may have failed, or its connection may be
-// closed: roll it back.
+// closed: roll it back. While it waits, it delays CREATE INDEX CONCURRENTLY.
 func InTx(ctx context.Context, tx pgx.Tx, prefix, name string) error {
 	if tx == nil {
 		return errNilTx

@@ -54,7 +54,7 @@ func (s *store) checkRights(ctx context.Context) ([]checkup.Finding, error) {
 	case errors.Is(err, lock.ErrUnavailable):
 		return nil, err
 	case errors.Is(err, lock.ErrUnsupported):
-		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot work on this server", Mend: "use a server listed in docs/services.md"}}, nil
+		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot work on this server", Mend: "use a server listed in docs/backends/redis.md"}}, nil
 	case err != nil:
 		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "this user cannot acquire locks", Mend: "grant the rights listed in docs/backends/redis.md"}}, nil //nolint:nilerr // it is the finding
 	case mute && !s.keyspace.Raw:

@@ -63,6 +63,7 @@ type Options struct {
 	Tick time.Duration
 
 	// User and Password are the login for the digest scheme. SASL is not supported.
+	// A non-ASCII password needs servers that run with -Dfile.encoding=UTF-8.
 	User, Password string
 
 	// ACL is the access list of the nodes. If it is nil, they take that of the prefix. A
@@ -71,7 +72,7 @@ type Options struct {
 	ACL []zk.ACL
 
 	// TLS, if not nil, is used for every connection. In a URL: the scheme zookeepers, with
-	// PEM files in ca, cert and key.
+	// PEM files in ca, cert and key. Its callbacks should return within 2 s.
 	TLS *tls.Config
 }
 

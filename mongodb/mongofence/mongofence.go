@@ -13,9 +13,10 @@
 //
 // The error is [fence.ErrStale] if there has been a later holder. The tokens are in the
 // collection interlock_fence of db, which is created on first use. All writers of a resource
-// must pass the same database. The [guide] has the rights and limits.
+// must pass the same database. The role readWrite is enough.
+// The [guide] has the limits.
 //
-// [guide]: https://github.com/interlock-go/lock/blob/main/docs/storage.md
+// [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md#what-defeats-a-fence
 package mongofence
 
 import (

@@ -1,7 +1,7 @@
 // Package torture tests the locks of one store: processes take them while the processes
 // and their connections break. It then judges what the processes saw.
 //
-// docs/faults.md says what happens, and what is judged.
+// "interlock torture --help" says what happens, and what is judged.
 //
 // # Files
 //
