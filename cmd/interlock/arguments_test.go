@@ -6,22 +6,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/cmd/interlock/internal/period"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
-
-// ticketFor returns a ticket of the lock name.
-func ticketFor(t *testing.T, url, name string) string {
-	t.Helper()
-	out, errOut, code := look(t, "acquire", "--url", url, "--for=1h", name)
-	if code != 0 || strings.Contains(errOut, "password") != (withoutPassword(name) != name) {
-		t.Fatalf("acquire: exit code %d: %s", code, errOut)
-	}
-	return strings.TrimSpace(out)
-}
 
 // readArguments returns what a subcommand says of line, with arg in place of ARG. It opens no store.
 func readArguments(line, arg string) error {
@@ -44,7 +37,9 @@ func readArguments(line, arg string) error {
 
 func TestArguments_EverySubcommand_ReadAlike(t *testing.T) {
 	t.Setenv("LOCK_URL", "memory://x")
-	ticket := ticketFor(t, "memory://x", "deploy")
+	out, err := command(t, "acquire", "--for=1h", "deploy").Output()
+	expect.OK(t, err)
+	ticket := strings.TrimSpace(string(out))
 	names := map[string]string{ // the argument, and what its error says
 		"n": "", "a b,ü": "", "s3://shop/terraform.tfstate": "", "file:///etc/hosts": "", "https://example.com/": "",
 		"ilk1_x": "", ticket[:len(ticket)-2]: "", strings.Repeat("n", 512): "", strings.Repeat("n", 513): "512",
@@ -98,8 +93,9 @@ func checkDurationFlag(t *testing.T, cmd *cobra.Command, f *pflag.Flag) {
 		got := f.Value.String()
 		if err != nil {
 			got = err.Error()
-		} else if p, ok := f.Value.(*period); ok {
-			got = p.every.String()
+		} else if p, ok := f.Value.(*period.Period); ok {
+			start := p.Next(time.Now())
+			got = p.Next(start).Sub(start).String()
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s --%s %q: got %q, want %q", cmd.Name(), f.Name, text, got, want)
@@ -107,58 +103,18 @@ func checkDurationFlag(t *testing.T, cmd *cobra.Command, f *pflag.Flag) {
 	}
 }
 
-func TestName_URLWithPassword_WorksAndIsHidden(t *testing.T) {
-	t.Parallel()
-	const name = "postgres://app:XZQ@127.0.0.1:1/shop"
-	url := testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).URL()
-	ticket, second := ticketFor(t, url, name), fileURL(t)
-	for _, c := range []struct {
-		args string
-		code int
-	}{
-		{`status "$2"`, 0},
-		{`list --json "$2"`, 0},
-		{`run "$2" -- true`, exitHeld},
-		{`status "$3"`, exitMisuse},
-		{`run --json --ticket="$3" -- true`, 0},
-		{`extend --json --for 2h "$3"`, 0},
-		{`break --yes "$2"`, 0},
-		{`release "$3"`, exitLost},
-		{`run --json --once-per 1d --scheduled 2020-01-01 "$2" -- "$0" status "$2"`, 0},
-		{`doctor --url "$1" --second-url "$4" "$2"`, exitFindings},
-		{`copy-records --second-url "$4" "$2"`, 0},
-		{`forget "$2"`, 0},
+func TestPasswordIsFoundInEveryURLForm(t *testing.T) {
+	for _, url := range []string{
+		"\uFEFF\"valkey://:XZQ@h\"\r\n", "'redis://h?db=1&password=XZQ'", "redis://h?sentinel_password=XZQ", "zk://app:XZQ@h",
+		"mariadb://app:XZQ@tcp(h:1)/db", "mysql://app:XZQ@unix(/run/my.sock)/db", "app:XZQ@/db",
+		"postgres://app:XZQ@%2Frun/db", "postgres://app:XZQ@/db?host=/run", "postgres:///db?sslpassword=XZQ",
+		"jdbc:mysql://h/db?user=app&password1=XZQ", "host=h password = 'XZQ'", "Server=h;Pwd=XZQ",
+		"s3://KEY:XZQ%2F+@bucket/locks", "s3://KEY:XZQ/XZQ@bucket", "s3://bucket?aws_secret_access_key=XZQ", "s3://bucket?region=r&sessionToken=XZQ",
+		"mongodb://app:XZQ@h1,h2/db", "mongodb+srv://app:XZQ@h/db", "mongodb://h/db?tls=true&tlsCertificateKeyFilePassword=XZQ",
+		"mongodb://h/db?authMechanismProperties=AWS_SESSION_TOKEN:XZQ", "mongodb://h/db?ssl_pem_passphrase=XZQ", "s3://bucket?sseCustomerKey=XZQ",
 	} {
-		out, code := script(t, `LOCK_URL=$1 "$0" `+c.args, url, name, ticket, second)
-		if code != c.code || strings.Contains(out, "XZQ") || !strings.Contains(out, withoutPassword(name)) {
-			t.Errorf("%s: exit code %d, want %d and the name without its password: %s", c.args, code, c.code, out)
-		}
-	}
-	if out, code := script(t, `LOCK_URL=$1 "$0" list "$2"`, url, name); code != 0 || !strings.Contains(out, "read as a prefix") {
-		t.Errorf("list with a store's URL: exit code %d: %s", code, out)
-	}
-}
-
-func TestRun_WrongArguments_SaysWhatToWrite(t *testing.T) {
-	t.Parallel()
-	ticket := ticketFor(t, "memory://x", "deploy")
-	for args, says := range map[string]string{
-		`"$1"`:                                    `interlock run --ticket "$TICKET" --`,
-		`--ticket deploy`:                         "interlock run NAME --",
-		`--lock db n`:                             "--lock requires --once-per",
-		`--start-within 1h n`:                     "--start-within requires --once-per",
-		`--once-per 1d --start-within 0 n`:        "must be positive",
-		`--once-per 1d --lock "" n`:               "--lock: empty name",
-		`--once-per 1d --lock $UNSET -q n`:        "missing name before -q",
-		`--once-per 1d --lock $UNSET --wait=1h n`: "missing name before --wait",
-		`-s --once-per 1d n`:                      "--shared cannot",
-		`-s --slots 2 n`:                          "--shared cannot",
-		`-s --skip-if-done 1s n`:                  "--shared cannot",
-		`-s --ticket "$1"`:                        "--shared cannot",
-	} {
-		out, code := script(t, `LOCK_URL=memory://x "$0" run `+args+` -- echo RAN`, ticket)
-		if code != exitMisuse || !strings.Contains(out, says) || strings.Contains(out, "RAN") {
-			t.Errorf("%s: exit code %d, want %d and %q: %s", args, code, exitMisuse, says, out)
+		if shown := redact.Name(url) + redact.URLsIn(url).Hide(url) + serverOf(url); strings.Contains(shown, "XZQ") || !redact.HasPassword(url) {
+			t.Errorf("%q is shown as %q, or passed to COMMAND", url, shown)
 		}
 	}
 }

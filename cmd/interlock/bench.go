@@ -19,6 +19,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/benchreport"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/evaluate"
 	"github.com/interlock-go/lock/internal/harness/torture"
@@ -67,8 +71,8 @@ func newBench(code *int) *cobra.Command {
 				return misuse{cmd, err}
 			}
 			if err != nil {
-				*code = exitUnavailable
-				newReporter(false, false).fail("unavailable", err.Error())
+				*code = exitcode.Unavailable
+				report.Text().Fail("unavailable", err.Error())
 			}
 			return nil
 		},
@@ -95,7 +99,7 @@ func compare(out io.Writer, urls []string, w evaluate.Options, html string, asJS
 	}
 	defer page.Close() // of a nil file too
 	w.Progress = func(string) {}
-	if isTerminal(os.Stderr) {
+	if format.IsTerminal(os.Stderr) {
 		w.Progress = func(what string) { fmt.Fprint(os.Stderr, "\r\x1b[K", what) }
 	}
 	r, err := measure(ctx, urls, w)
@@ -104,12 +108,12 @@ func compare(out io.Writer, urls []string, w evaluate.Options, html string, asJS
 		return err
 	}
 	if asJSON {
-		err = json.NewEncoder(out).Encode(newBenchReport(r))
+		err = json.NewEncoder(out).Encode(benchreport.New(r))
 	} else {
 		err = r.Write(out)
 	}
 	if page != nil {
-		err = errors.Join(err, page.Truncate(0), writePage(page, newBenchReport(r)))
+		err = errors.Join(err, page.Truncate(0), benchreport.New(r).WritePage(page))
 	}
 	for _, x := range r.Results {
 		if x.Failed != nil {

@@ -15,6 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
 const breakLong = `Break revokes the lock NAME, after showing its holder and asking for confirmation. It
@@ -73,8 +76,8 @@ func newBreak(code *int) *cobra.Command {
 					return 0, err
 				}
 				if !isHeld(all) {
-					fmt.Fprintf(cmd.ErrOrStderr(), "%s is not held\n", plainText(args[0]))
-					return exitFree, nil
+					fmt.Fprintf(cmd.ErrOrStderr(), "%s is not held\n", format.Name(args[0]))
+					return exitcode.Free, nil
 				}
 				if o.second != "" {
 					return o.breakBoth(ctx, cmd, l, args[0])
@@ -100,7 +103,7 @@ func (o *breakOptions) check(cmd *cobra.Command) error {
 		return errors.New("--owner is empty: expected the label with which the lock was acquired")
 	case len(o.owner) > lock.MaxOwnerLen:
 		return fmt.Errorf("--owner has %d bytes, and a label has at most %d", len(o.owner), lock.MaxOwnerLen)
-	case o.asks() && !isTerminal(os.Stdin):
+	case o.asks() && !format.IsTerminal(os.Stdin):
 		return errors.New("standard input is not a terminal: pass --yes to confirm")
 	}
 	return nil
@@ -125,8 +128,8 @@ func (o *breakOptions) confirm(ctx context.Context, cmd *cobra.Command, l lock.L
 	}
 	out := cmd.ErrOrStderr() // messages for people; the table of holders goes to standard output
 	if !isHeld(all) {
-		fmt.Fprintf(out, "%s is not held\n", plainText(name))
-		return nil, exitFree, nil
+		fmt.Fprintf(out, "%s is not held\n", format.Name(name))
+		return nil, exitcode.Free, nil
 	}
 	if err := o.show(cmd.OutOrStdout(), all); err != nil {
 		return nil, 0, err
@@ -135,7 +138,7 @@ func (o *breakOptions) confirm(ctx context.Context, cmd *cobra.Command, l lock.L
 	if o.asks() {
 		fmt.Fprintf(out, "Revoke the lock held by %s? [y/N] ", ownersOf(holders))
 		if said, err := answer(ctx); err != nil || !said {
-			return nil, exitFree, err
+			return nil, exitcode.Free, err
 		}
 	}
 	if o.owner == "" {
@@ -151,10 +154,10 @@ func (o *breakOptions) matchOwner(out io.Writer, name string, holders []lock.Ent
 	case len(matching) > 0:
 		return matching, 0, nil
 	case !slices.ContainsFunc(holders, func(e lock.Entry) bool { return e.Owner != "" }):
-		return nil, 0, fmt.Errorf("%w: --owner: the store shows no label for the holder of %s, so nothing was revoked", lock.ErrUnsupported, plainText(name))
+		return nil, 0, fmt.Errorf("%w: --owner: the store shows no label for the holder of %s, so nothing was revoked", lock.ErrUnsupported, format.Name(name))
 	}
-	fmt.Fprintf(out, "%s is held by %s, not by %s: nothing was revoked\n", plainText(name), ownersOf(holders), plainText(o.owner))
-	return nil, exitHeld, nil
+	fmt.Fprintf(out, "%s is held by %s, not by %s: nothing was revoked\n", format.Name(name), ownersOf(holders), format.Name(o.owner))
+	return nil, exitcode.Held, nil
 }
 
 func holdersIn(all []lock.Entry) []lock.Entry {
@@ -177,9 +180,9 @@ func revoke(ctx context.Context, out io.Writer, l lock.Locker, name string, hold
 	if len(told) == 0 {
 		fmt.Fprintln(out, "nothing to revoke")
 		if all, err := inspect(ctx, l, name); len(all) == 0 || all[0].Waits {
-			return exitFree, err
+			return exitcode.Free, err
 		}
-		return exitHeld, nil
+		return exitcode.Held, nil
 	}
 	return awaitRelease(ctx, out, l, name, told)
 }
@@ -192,28 +195,28 @@ func awaitRelease(ctx context.Context, out io.Writer, l lock.Locker, name string
 	for _, h := range append(among(latest, holders), holders...) {
 		timeout = max(timeout, h.Left+5*time.Second)
 	}
-	r := newReporter(false, false)
-	revoked, report := "revoked from "+who, r.announce
+	r := report.Text()
+	revoked, await := "revoked from "+who, r.Announce
 	if ticketed { // usually Break has freed it
-		revoked, report = revoked+", whose ticket is now stale", r.await
+		revoked, await = revoked+", whose ticket is now stale", r.Await
 	}
-	endWait := report("the release of "+plainText(name), func(_ context.Context, waited time.Duration) waitReason {
+	endWait := await("the release of "+format.Name(name), func(_ context.Context, waited time.Duration) report.Reason {
 		if ticketed {
-			return waitReason{text: "the process that uses its ticket must stop, or its TTL must pass"}
+			return report.Reason{Text: "the process that uses its ticket must stop, or its TTL must pass"}
 		}
-		return waitReason{text: fmt.Sprintf("%s has up to %s to stop", who, short(timeout-waited))}
+		return report.Reason{Text: fmt.Sprintf("%s has up to %s to stop", who, format.Duration(timeout-waited))}
 	})
 	all, gone, err := pollRelease(ctx, l, name, holders, time.Now().Add(timeout))
 	endWait()
 	switch {
 	case !gone && ticketed:
-		fmt.Fprintf(out, "%s is revoked, but may stay held until it expires: repeat break to free it\n", plainText(name))
-		return exitHeld, err
+		fmt.Fprintf(out, "%s is revoked, but may stay held until it expires: repeat break to free it\n", format.Name(name))
+		return exitcode.Held, err
 	case err != nil:
 		return 0, err
 	case !gone:
 		fmt.Fprintf(out, "%s still holds the revoked lock: kill that process\n", ownersOf(among(all, holders)))
-		return exitHeld, nil
+		return exitcode.Held, nil
 	case isHeld(all):
 		revoked += "; now held by " + ownersOf(all[:1])
 	}
@@ -260,7 +263,7 @@ func among(all, holders []lock.Entry) []lock.Entry {
 func ownersOf(all []lock.Entry) string {
 	var names []string
 	for _, e := range all {
-		names = append(names, plainText(cmp.Or(e.Owner, e.Client, "an unknown owner")))
+		names = append(names, format.Name(cmp.Or(e.Owner, e.Client, "an unknown owner")))
 	}
 	return strings.Join(names, ", ")
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 )
 
 // storeHolders are the holders of a lock on one store of a move.
@@ -43,7 +45,7 @@ func (o *breakOptions) breakBoth(ctx context.Context, cmd *cobra.Command, pair l
 	out := cmd.ErrOrStderr()
 	if len(each) == 0 {
 		fmt.Fprintln(out, "nothing to revoke")
-		return exitHeld, nil
+		return exitcode.Held, nil
 	}
 	code, err = revoke(ctx, out, each[0].Locker, name, each[0].holders)
 	if len(each) == 1 {
@@ -78,9 +80,9 @@ func (s storeHolders) revokeRest(ctx context.Context, out io.Writer, name string
 	if gone || err != nil {
 		return code, err
 	}
-	fmt.Fprintf(out, "%s is also held on the other store\n", plainText(name))
+	fmt.Fprintf(out, "%s is also held on the other store\n", format.Name(name))
 	rest, err := revoke(ctx, out, s.Locker, name, among(all, s.holders))
-	if code == exitHeld || rest == exitFree {
+	if code == exitcode.Held || rest == exitcode.Free {
 		return code, err
 	}
 	return rest, err

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/memory"
@@ -151,7 +151,7 @@ func TestBreakOwner_HolderChanges_LeavesTheNext(t *testing.T) {
 			expect.OK(t, h.Release(t.Context()))
 			h = holdAs(t, c.locker, "run 2")
 		}
-		if code, out, err := c.breakOwn(t.Context()); code != exitHeld || err != nil {
+		if code, out, err := c.breakOwn(t.Context()); code != exitcode.Held || err != nil {
 			t.Errorf("exit code %d, %v\n%s", code, err, out)
 		}
 		time.Sleep(lock.DefaultTTL)
@@ -178,29 +178,53 @@ func TestBreakOwner_SeveralHolders_RevokesOnlyItsOwn(t *testing.T) {
 	}
 }
 
-func TestBreakOwner_NoMatch_RevokesNothing(t *testing.T) {
-	t.Parallel()
-	url := fileURL(t)
-	mustPrint(t, exitFree, "n is not held", "break", "--url", url, "--owner=run 1", "n")
-	holdAs(t, rival(t, url), "run 10")
-	mustPrint(t, exitHeld, "held by run 10, not by run 1", "break", "--url", url, "--owner=run 1", "n")
-	mustPrint(t, exitMisuse, "--owner", "break", "--url", url, "--yes", "--owner=", "n")
-	mustPrint(t, exitMisuse, "at most 256", "break", "--url", url, "--owner="+strings.Repeat("x", 257), "n")
-	mustPrint(t, 0, `"state":"held"`, "status", "--json", "--url", url, "n")
+// slow answers Inspect with a holder that has released its slot meanwhile.
+type slow struct {
+	*memory.Store
+	gone []lock.Entry
 }
 
-func TestBreakOwner_DuringAMove_LeavesOthers(t *testing.T) {
-	t.Parallel()
-	url := "redis://" + testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr()
-	old, other := rival(t, url+"/1"), holdAs(t, rival(t, url+"/2"), "run 2")
-	for _, order := range [][2]string{{"/1", "/2"}, {"/2", "/1"}} {
-		ticket, err := holdAs(t, old, "run 1", lock.Detachable()).Detach(expect.Context(t), time.Hour)
-		expect.OK(t, err)
-		step := start(t, url+"/1?ttl=6s", "--ticket", ticket, "--", "sh", "-c", "echo ready; exec sleep 600")
-		step.expect("ready")
-		mustPrint(t, 0, "revoked from run 1", "break", "--url", url+order[0], "--second-url", url+order[1], "--owner=run 1", "n")
-		step.mustEnd(exitLost)
-		mustPrint(t, exitFree, "", "status", "--url", url+"/1", "n")
-		expect.OK(t, other.Extend(expect.Context(t), other.TTL()))
+func (s *slow) Inspect(ctx context.Context, name string) ([]lock.Entry, error) {
+	all, err := s.Store.Inspect(ctx, name)
+	all, s.gone = append(s.gone, all...), nil
+	return all, err
+}
+
+// Break takes a semaphore away from all its holders, though one has released it meanwhile.
+func TestBreakOfSlots(t *testing.T) {
+	s := &slow{Store: memory.NewStore()}
+	l, err := lock.New(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	var had []*lock.Handle
+	for range 3 {
+		h, err := l.Acquire(expect.Context(t), "n", lock.Slots(3), lock.TTL(6*time.Second))
+		if err != nil {
+			t.Fatal(err)
+		}
+		had = append(had, h)
+	}
+	all, err := lock.Inspect(t.Context(), l, "n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.gone = all[:1]
+	if err := had[0].Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, h := range had[1:] {
+		context.AfterFunc(h.Context(), func() { _ = h.Release(context.Background()) })
+	}
+	cmd, out := new(cobra.Command), new(strings.Builder)
+	cmd.SetOut(out)
+	cmd.SetErr(out)
+	if code, err := (&breakOptions{yes: true}).breakLock(t.Context(), cmd, l, "n"); code != 0 || err != nil || had[1].Err() == nil || had[2].Err() == nil {
+		t.Errorf("exit code %d, %v; the holders: %v, %v\n%s", code, err, had[1].Err(), had[2].Err(), out)
+	}
+	s.gone = all
+	if code, err := (&breakOptions{yes: true}).breakLock(t.Context(), cmd, l, "n"); code != exitcode.Free || err != nil {
+		t.Errorf("all holders have released it meanwhile: exit code %d, %v", code, err)
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
@@ -53,7 +57,7 @@ func newCopyRecords(code *int) *cobra.Command {
 			ctx, interrupted := interruptible()
 			*code = o.copyAll(ctx, r, cmd, names)
 			if s := interrupted(); s != nil {
-				*code = r.interrupted(s)
+				*code = r.Interrupted(s)
 			}
 			return nil
 		},
@@ -75,7 +79,7 @@ func jobNames(cmd *cobra.Command, names []string) error {
 }
 
 // copyAll goes on after a name has failed, and returns the exit code.
-func (o *copyOptions) copyAll(ctx context.Context, r *reporter, cmd *cobra.Command, names []string) (code int) {
+func (o *copyOptions) copyAll(ctx context.Context, r *report.Reporter, cmd *cobra.Command, names []string) (code int) {
 	l, err := o.open(ctx, r)
 	if err != nil {
 		return notAcquired(r, cmd, err)
@@ -84,7 +88,7 @@ func (o *copyOptions) copyAll(ctx context.Context, r *reporter, cmd *cobra.Comma
 	for _, name := range names {
 		var last time.Time
 		var copied bool
-		err := o.retry(ctx, r, plainText(name), func() (err error) {
+		err := o.retry(ctx, r, format.Name(name), func() (err error) {
 			ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 			defer cancel()
 			last, copied, err = optional.TryCopyRecord(ctx, l, name)
@@ -100,13 +104,13 @@ func (o *copyOptions) copyAll(ctx context.Context, r *reporter, cmd *cobra.Comma
 		case err != nil:
 			result, text, code = "failed", "not copied", max(code, notAcquired(r, cmd, err))
 		case last.IsZero():
-			result, text, code = "none", "no record on either store", max(code, exitNoRecord)
+			result, text, code = "none", "no record on either store", max(code, exitcode.NoRecord)
 		case copied:
 			result, text = "copied", "copied "+describePeriod(last, time.Now())
 		}
-		if err := o.print(cmd.OutOrStdout(), copyLine{withoutPassword(name), result, last}, text); err != nil {
-			r.fail("output", err.Error())
-			code = max(code, exitOS)
+		if err := o.print(cmd.OutOrStdout(), copyLine{redact.Name(name), result, last}, text); err != nil {
+			r.Fail("output", err.Error())
+			code = max(code, exitcode.OS)
 		}
 	}
 	return code
@@ -123,6 +127,6 @@ func (o *copyOptions) print(w io.Writer, line copyLine, text string) error {
 	if o.json {
 		return json.NewEncoder(w).Encode(line)
 	}
-	_, err := fmt.Fprintf(w, "%s: %s\n", plainText(line.Name), text)
+	_, err := fmt.Fprintf(w, "%s: %s\n", format.Name(line.Name), text)
 	return err
 }

@@ -14,12 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/environ"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
-
-// exitFindings is the exit code if there are findings.
-const exitFindings = 1
 
 const doctorLong = `Doctor checks a store's configuration and state, and prints each problem with its
 effect on locks and a fix. It changes nothing, but on S3 it writes and deletes a
@@ -66,7 +67,7 @@ func newDoctor(code *int) *cobra.Command {
 				*code = examineMove(ctx, cmd, s, jobs, asJSON)
 			}
 			if s := interrupted(); s != nil {
-				*code = exitSignal + signalNumber(s)
+				*code = exitcode.OfSignal(s)
 			}
 			return nil
 		},
@@ -80,10 +81,10 @@ func newDoctor(code *int) *cobra.Command {
 // doctorArgs returns the stores to check one by one. If there are none, s is a move to check.
 func doctorArgs(cmd *cobra.Command, s *stores, flagURLs, args []string) (urls, jobs []string, err error) {
 	urls = flagURLs
-	moving := givenSecond(s.second) != ""
+	moving := environ.GivenSecond(s.second) != ""
 	bothInFlags := len(flagURLs) == 1 && driver.TrimURL(s.second) != ""
 	for _, arg := range args {
-		if bothInFlags || moving && !strings.Contains(arg, "://") && len(passwordsIn(arg)) == 0 {
+		if bothInFlags || moving && !strings.Contains(arg, "://") && len(redact.PasswordsIn(arg)) == 0 {
 			jobs = append(jobs, arg)
 		} else {
 			urls = append(urls, arg)
@@ -102,7 +103,7 @@ func doctorArgs(cmd *cobra.Command, s *stores, flagURLs, args []string) (urls, j
 	case asksForMove:
 		return nil, nil, misuse{cmd, errors.New("a move has one URL beside the second")}
 	default:
-		newReporter(false, false).warn("second-url", "checking only the stores that are listed; to check the move that LOCK_SECOND_URL stands for, list none")
+		report.Text().Warn("second-url", "checking only the stores that are listed; to check the move that LOCK_SECOND_URL stands for, list none")
 		return urls, nil, nil
 	}
 	if err := s.resolve(cmd); err != nil || moving {
@@ -138,18 +139,18 @@ func examine(ctx context.Context, cmd *cobra.Command, e *examined, asJSON bool) 
 		if e.role != "" {
 			err = fmt.Errorf("%s URL: %w", e.role, err)
 		}
-		return newReporter(false, false).misuse(cmd, err)
+		return reportMisuse(report.Text(), cmd, err)
 	}
 	if perr := printFindings(cmd.OutOrStdout(), e, all, err == nil, asJSON); perr != nil {
-		newReporter(false, false).fail("output", perr.Error())
-		return exitOS
+		report.Text().Fail("output", perr.Error())
+		return exitcode.OS
 	}
 	if err != nil {
-		newReporter(false, false).fail("unavailable", e.label()+": "+err.Error())
-		return exitUnavailable
+		report.Text().Fail("unavailable", e.label()+": "+err.Error())
+		return exitcode.Unavailable
 	}
 	if hasProblem(all) {
-		return exitFindings
+		return exitcode.Findings
 	}
 	return 0
 }
@@ -202,7 +203,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 
 // lockerOptions reads the parameters of u that must fit the store's limits.
 func lockerOptions(u *driver.URL) []lock.SetupOption {
-	opts := []lock.SetupOption{lock.Logger(newReporter(false, false).logger())}
+	opts := []lock.SetupOption{lock.Logger(report.Text().Logger())}
 	for name, option := range map[string]func(time.Duration) lock.Option{
 		"ttl": lock.TTL, "grace": lock.Grace, "min_hold": lock.MinHold, "max_hold": lock.MaxHold,
 	} {

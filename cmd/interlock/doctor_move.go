@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
@@ -45,21 +48,21 @@ var noWarnings = lock.Logger(slog.New(slog.DiscardHandler))
 func examineMove(ctx context.Context, cmd *cobra.Command, s stores, jobs []string, asJSON bool) int {
 	first, second := &examined{url: s.url, role: "first"}, &examined{url: s.second, role: "second"}
 	code := max(examine(ctx, cmd, first, asJSON), examine(ctx, cmd, second, asJSON))
-	r := newReporter(false, false)
+	r := report.Text()
 	if first.traits.Backend == "" || second.traits.Backend == "" {
-		r.warn("move", "the move was not checked, because a store did not open")
+		r.Warn("move", "the move was not checked, because a store did not open")
 		return code
 	}
 	all, err := checkMove(ctx, first, second, jobs)
 	if err := printMove(cmd.OutOrStdout(), all, asJSON); err != nil {
-		r.fail("output", err.Error())
-		return exitOS
+		r.Fail("output", err.Error())
+		return exitcode.OS
 	}
 	switch {
 	case err != nil:
 		return max(code, notAcquired(r, cmd, err))
 	case slices.ContainsFunc(all, func(f moveFinding) bool { return !f.Note && !f.Unchecked }):
-		return max(code, exitFindings)
+		return max(code, exitcode.Findings)
 	}
 	return code
 }
@@ -192,14 +195,14 @@ func checkRecords(ctx context.Context, first, second *examined, jobs []string) (
 		if b.After(a) {
 			behind, latest = first, b
 		}
-		switch name := plainText(job); {
+		switch name := format.Name(job); {
 		case latest.IsZero():
 			all = append(all, moveProblem(name+" has no record on either store", "the job has never succeeded, or has another name", "check the name, and the prefix in the URLs"))
 		case a.Equal(b):
 			all = append(all, moveNote(fmt.Sprintf("both stores have the record of %s, %s", name, jobrun.Format(latest)), ""))
 		default:
 			all = append(all, moveProblem(fmt.Sprintf("the record of %s, %s, has not reached %s", name, jobrun.Format(latest), behind.label()),
-				repeats, "with both URLs, run: interlock copy-records "+shellWord(job)))
+				repeats, "with both URLs, run: interlock copy-records "+format.ShellWord(job)))
 		}
 	}
 	return all, nil

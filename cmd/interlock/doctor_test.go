@@ -3,70 +3,57 @@
 package main
 
 import (
-	"encoding/json"
+	"math"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 )
 
-// TestDoctor reads servers that were set up wrongly on purpose, and one that was not.
-func TestDoctor(t *testing.T) {
-	redis := func(t *testing.T, args ...string) *testserver.Redis {
-		return testserver.NeedRedis(t, testserver.RedisOptions{Own: true, Args: append([]string{"--appendonly", "yes", "--appendfsync", "always"}, args...)})
-	}
-	for name, test := range map[string]struct {
-		url  func(t *testing.T) string
-		want []string
+func TestJudgeTokens_EachStep_GivesItsAdvice(t *testing.T) {
+	clock, counter, based := tokenSample{token: 1798e12}, tokenSample{token: 7}, tokenSample{19e14 + 7, 19e14}
+	for name, c := range map[string]struct {
+		first, second tokenSample
+		base          int64
+		problem       bool
+		says          string
 	}{
-		"a good Redis":          {func(t *testing.T) string { return redis(t).URL() }, nil},
-		"Redis evicts":          {func(t *testing.T) string { return redis(t, "--maxmemory-policy", "allkeys-lru").URL() }, []string{"maxmemory-policy is allkeys-lru"}},
-		"Redis forgets":         {func(t *testing.T) string { return redis(t, "--appendonly", "no").URL() }, []string{"appendonly is off"}},
-		"Redis may lose some":   {func(t *testing.T) string { return redis(t, "--appendfsync", "everysec").URL() }, []string{"appendfsync is everysec"}},
-		"and while it rewrites": {func(t *testing.T) string { return redis(t, "--no-appendfsync-on-rewrite", "yes").URL() }, []string{"no-appendfsync-on-rewrite is yes"}},
-		"a replica": {func(t *testing.T) string {
-			return testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: redis(t)}).URL()
-		}, []string{"is a replica"}},
-		"Redlock on one host": {func(t *testing.T) string {
-			return "redlock://" + redis(t).Addr() + "," + redis(t).Addr() + "?quarantine=off"
-		}, []string{"2 of 2 servers are on the host 127.0.0.1", "there are 2 servers", "quarantine=off is set"}},
-		"Postgres": {func(t *testing.T) string {
-			return testserver.NeedPostgres(t, testserver.PostgresOptions{Settings: []string{"fsync=off", "max_connections=8", "superuser_reserved_connections=1", "synchronous_standby_names=gone", "statement_timeout=990"}}).URL()
-		}, []string{"fsync is off", "synchronous_standby_names", "statement_timeout is 990 ms"}},
-		"a pooler that shares sessions": {func(t *testing.T) string {
-			return testserver.NeedPgBouncer(t, testserver.NeedPostgres(t, testserver.PostgresOptions{}), "transaction").URL()
-		}, []string{"pool"}},
-		"one etcd": {func(t *testing.T) string { return testserver.NeedEtcd(t, testserver.EtcdOptions{}).URL() }, []string{"there is only one member"}},
-		"ZooKeeper": {func(t *testing.T) string {
-			return "zookeeper://" + testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{}).Addrs()[0] + "?tick=100ms"
-		}, []string{"above the configured tick"}},
+		"no base yet":            {clock, counter, 19e14, false, "before you exchange"},
+		"a day later":            {tokenSample{token: clock.token + 864e8}, counter, 19e14, false, "before you exchange"},
+		"the advised base":       {clock, based, 0, false, "suffices"},
+		"a year later":           {tokenSample{token: clock.token + 365*864e8}, based, 0, false, "suffices"},
+		"a small base":           {clock, tokenSample{1007, 1000}, 19e14, true, "too small"},
+		"a base for one day":     {clock, tokenSample{clock.token + 864e8, clock.token + 864e8 - 7}, 19e14, true, "safely"},
+		"exchanged, or way back": {based, clock, 21e14, false, "change nothing"},
+		"exchanged without base": {counter, clock, 0, false, "token_base=1900000000000000 in it now"},
+		"two clocks":             {clock, tokenSample{token: clock.token - 5}, 19e14, true, "safely"},
+		"overflow":               {tokenSample{math.MaxInt64, math.MaxInt64 - 7}, counter, 0, true, "maximum"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			out, errOut, code := look(t, "doctor", "--json", test.url(t))
-			var found []string
-			for line := range strings.Lines(out) {
-				var f struct{ Store, What, Why, Mend string }
-				if err := json.Unmarshal([]byte(line), &f); err != nil || f.Store == "" || f.What == "" || f.Why == "" || f.Mend == "" {
-					t.Errorf("a finding without all its parts: %s (%v)", line, err)
-				}
-				found = append(found, f.What)
-			}
-			all := strings.Join(found, "\n")
-			for _, want := range test.want {
-				if !strings.Contains(all, want) {
-					t.Errorf("nothing is said of %q; found:\n%s\n%s", want, all, errOut)
-				}
-			}
-			if want := min(len(test.want), exitFindings); code != want || len(test.want) == 0 && all != "" {
-				t.Errorf("exit code %d, want %d; found:\n%s\n%s", code, want, all, errOut)
-			}
-		})
+		if f := judgeTokens(c.first, c.second); f.TokenBase != c.base || f.Note == c.problem || !strings.Contains(f.What+f.Mend, c.says) {
+			t.Errorf("%s: got %+v, want %+v", name, f, c)
+		}
 	}
-	if _, errOut, code := look(t, "doctor", "redis://127.0.0.1:1"); code != exitUnavailable {
-		t.Errorf("of a server that is away: exit code %d\n%s", code, errOut)
+}
+
+func TestLacks_WeakerStore_NamesEachDifference(t *testing.T) {
+	strong := driver.Traits{Guarantees: lock.Guarantees{
+		Fencing: lock.FencingConsensus, MinTTL: time.Second, MaxTTL: time.Hour, Survives: driver.FaultRestart | driver.FaultClock,
+		FIFO: true, Shared: true, Slots: true, Extend: true, Records: true, Detach: true, Watch: true,
+	}}
+	weak := driver.Traits{TTLStep: time.Second, Guarantees: lock.Guarantees{
+		Backend: "file", Fencing: lock.FencingVolatile, Ends: lock.EndsProcess, MinTTL: 2 * time.Second, MaxTTL: time.Minute, Survives: driver.FaultRestart,
+	}}
+	want := []string{
+		"consensus", "faults: clock jump", "other hosts", "records", "tickets", "read-write", "semaphores", "FIFO",
+		"below 2s", "above 1m", "multiple of 1s", "Extend", "grace", "min_hold", "Watch",
 	}
-	if _, errOut, code := look(t, "doctor", "redsi://127.0.0.1:1"); code != exitMisuse {
-		t.Errorf("of a mistaken URL: exit code %d\n%s", code, errOut)
+	if got := lacks(weak, strong); !slices.EqualFunc(got, want, strings.Contains) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got := slices.Concat(lacks(strong, weak), lacks(weak, weak)); len(got) > 0 {
+		t.Errorf("a store that is no weaker lacks %q", got)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
@@ -36,7 +38,7 @@ func checkTokens(ctx context.Context, first, second *examined) []moveFinding {
 	for i, e := range both {
 		var err error
 		if samples[i], err = e.sampleToken(ctx); err != nil {
-			return []moveFinding{{Finding: checkup.Unchecked("the token base", e.label()+" gave no token: "+oneLine(err.Error()),
+			return []moveFinding{{Finding: checkup.Unchecked("the token base", e.label()+" gave no token: "+format.OneLine(err.Error()),
 				"repeat doctor when the store grants locks, with a login that may take them")}}
 		}
 	}
@@ -68,7 +70,7 @@ func probe(ctx context.Context, s stores, opts ...lock.Option) (lock.Token, erro
 		return 0, err
 	}
 	defer l.Close()
-	defer newReporter(false, false).await(probeName, slowStore)()
+	defer report.Text().Await(probeName, report.SlowStore)()
 	h, err := l.Acquire(ctx, probeName, append(opts, lock.MaxWait(probeTimeout))...)
 	if errors.Is(err, lock.ErrHeld) { // doctor has no exit code for that
 		err = fmt.Errorf("%w: %v", lock.ErrUnavailable, err)

@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/once"
 )
-
-// exitNoRecord is the exit code if there is nothing to forget.
-const exitNoRecord = 1
 
 const forgetLong = `Forget removes the record of the last success of the job NAME, and prints what it was. The
 next "interlock run --once-per" then runs its period, even if that has succeeded before.
@@ -53,8 +53,8 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 	last, unreadable := lastSuccess(ctx, readOnly, name, attemptTimeout)
 	switch {
 	case unreadable == nil && last.IsZero():
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s has no record\n", plainText(name))
-		return exitNoRecord, nil
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s has no record\n", format.Name(name))
+		return exitcode.NoRecord, nil
 	case isMisuse(unreadable), errors.Is(unreadable, lock.ErrUnavailable), errors.Is(unreadable, context.DeadlineExceeded):
 		return 0, unreadable
 	}
@@ -73,11 +73,11 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 		err = json.NewEncoder(out).Encode(struct {
 			Name        string    `json:"name"`
 			LastSuccess time.Time `json:"last_success,omitzero"`
-		}{withoutPassword(name), last})
+		}{redact.Name(name), last})
 	case unreadable != nil:
-		_, err = fmt.Fprintf(out, "removed the record of %s, which could not be read: %s\n", plainText(name), oneLine(unreadable.Error()))
+		_, err = fmt.Fprintf(out, "removed the record of %s, which could not be read: %s\n", format.Name(name), format.OneLine(unreadable.Error()))
 	default:
-		_, err = fmt.Fprintf(out, "removed the record of %s; its last success was %s\n", plainText(name), describePeriod(last, time.Now()))
+		_, err = fmt.Fprintf(out, "removed the record of %s; its last success was %s\n", format.Name(name), describePeriod(last, time.Now()))
 	}
 	return 0, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
 const listLong = `List shows the held locks whose names start with PREFIX, oldest first. It is read-only,
@@ -45,7 +46,7 @@ func newList(code *int) *cobra.Command {
 					return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
 				})
 				if len(all) == 0 && len(args) > 0 && isStoreURL(args[0]) && !cmd.Flags().Changed("url") {
-					newReporter(false, false).warn("prefix", "the argument was read as a prefix of names; to list another store, pass it in --url")
+					report.Text().Warn("prefix", "the argument was read as a prefix of names; to list another store, pass it in --url")
 				}
 				if len(all) == 0 && !o.json {
 					fmt.Fprintln(cmd.OutOrStdout(), "no locks held")

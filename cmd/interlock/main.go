@@ -19,24 +19,15 @@ import (
 	"github.com/spf13/pflag"
 
 	_ "github.com/interlock-go/lock/all"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
 	"github.com/interlock-go/lock/internal/harness/torture"
 	_ "github.com/interlock-go/lock/kubernetes"
 	_ "github.com/interlock-go/lock/mongodb"
 	_ "github.com/interlock-go/lock/mysql"
 	_ "github.com/interlock-go/lock/s3"
-)
-
-// Interlock's own exit codes. All others are COMMAND's.
-const (
-	exitMisuse        = 64  // EX_USAGE: a mistake in the arguments or the URL; nothing was sent
-	exitUnavailable   = 69  // EX_UNAVAILABLE: the store did not answer, or refused
-	exitOS            = 71  // EX_OSERR: COMMAND could not be supervised
-	exitHeld          = 75  // EX_TEMPFAIL: another has the lock
-	exitLost          = 79  // the lock was lost; if COMMAND still ran, it was ended
-	exitMissed        = 80  // the period has not succeeded, and --start-within has passed
-	exitNotExecutable = 126 // as in a shell
-	exitNotFound      = 127
-	exitSignal        = 128 // + the signal's number
 )
 
 func main() {
@@ -47,13 +38,13 @@ func main() {
 	args := os.Args[1:]
 	if len(args) > 0 && (args[0] == "help" || strings.HasPrefix(args[0], cobra.ShellCompRequestCmd)) {
 		for i, arg := range args { // these commands print their errors themselves
-			args[i] = urlsIn(arg).redact(arg)
+			args[i] = redact.URLsIn(arg).Hide(arg)
 		}
 	}
 	if cmd, err := root.ExecuteC(); err != nil {
-		r := newReporter(jsonWanted(args), false)
-		r.secrets = urlsIn(args...)
-		code = r.misuse(cmd, err)
+		r := report.New(report.Options{JSON: jsonWanted(args)})
+		r.Secrets = redact.URLsIn(args...)
+		code = reportMisuse(r, cmd, err)
 	}
 	os.Exit(code)
 }
@@ -68,7 +59,7 @@ func newRoot(code *int) *cobra.Command {
 		Version:       version(),
 	}
 	root.AddCommand(newRun(code), newAcquire(code), newExtend(code), newRelease(code), newStatus(code), newList(code), newWatch(code), newBreak(code), newForget(code), newCopyRecords(code), newDoctor(code), newBench(code), newTorture(code), newMan())
-	addGuard(root, code)
+	supervise.AddGuard(root, code)
 	root.SetFlagErrorFunc(flagError)
 	return root
 }
@@ -81,7 +72,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return misuse{cmd, err}
 	}
 	switch flag := bad.GetFlag(); {
-	case len(urlsIn(bad.GetValue())) > 0:
+	case len(redact.URLsIn(bad.GetValue())) > 0:
 		err = fmt.Errorf("--%s takes a value of type %s, not a URL", flag.Name, flag.Value.Type())
 	case flag.Value.Type() == "bool":
 		err = fmt.Errorf("--%s takes true, false or no value, got %q", flag.Name, bad.GetValue())
@@ -151,11 +142,11 @@ func jsonWanted(args []string) bool {
 	return false
 }
 
-// misuse reports a mistake in the arguments and returns its exit code.
-func (r *reporter) misuse(cmd *cobra.Command, err error) int {
+// reportMisuse reports a mistake in the arguments and returns its exit code.
+func reportMisuse(r *report.Reporter, cmd *cobra.Command, err error) int {
 	if m, ok := errors.AsType[misuse](err); ok {
 		cmd = m.cmd
 	}
-	r.fail("misuse", err.Error()+" (see "+cmd.CommandPath()+" --help)")
-	return exitMisuse
+	r.Fail("misuse", err.Error()+" (see "+cmd.CommandPath()+" --help)")
+	return exitcode.Misuse
 }

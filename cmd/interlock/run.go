@@ -8,6 +8,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/period"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
 const runLong = `Run acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
@@ -61,8 +66,8 @@ type runOptions struct {
 	skipIfDone time.Duration
 	exportURL  bool
 
-	period      period
-	scheduled   timeFlag
+	period      period.Period
+	scheduled   period.Time
 	rerun       bool
 	locks       []string
 	startWithin time.Duration
@@ -120,7 +125,7 @@ func newRun(code *int) *cobra.Command {
 	f.Var((*durationFlag)(&o.minHold), "min-hold", "keep the lock at least this long, even if COMMAND exits")
 	f.Var((*durationFlag)(&o.maxHold), "max-hold", "terminate COMMAND after this timeout")
 	f.Var((*durationFlag)(&o.skipIfDone), "skip-if-done", "after COMMAND succeeds, later runs with this flag skip it for this long")
-	f.IntVarP(&o.conflictCode, "conflict-exit-code", "E", exitHeld, "exit code if the lock is held")
+	f.IntVarP(&o.conflictCode, "conflict-exit-code", "E", exitcode.Held, "exit code if the lock is held")
 	f.BoolVar(&o.exportURL, "export-url", false, "pass LOCK_URL and LOCK_SECOND_URL to COMMAND, including passwords")
 	f.BoolVarP(&o.shared, "shared", "s", false, "take a shared (read) lock, like flock -s")
 	f.IntVar(&o.slots, "slots", 1, "use a semaphore with this many slots")
@@ -175,20 +180,20 @@ func (o *runOptions) checkLocks(cmd *cobra.Command, _ []string) error {
 // chooseStore sets the URLs, and the holds that they have and no flag overrides.
 func (o *runOptions) chooseStore(cmd *cobra.Command, name string) error {
 	// A cron line can lose its URL without a trace, and each host would keep its own record.
-	hasDefault := !o.period.isSet() && !cmd.Flags().Changed("ticket")
+	hasDefault := !o.period.IsSet() && !cmd.Flags().Changed("ticket")
 	if err := o.resolve(cmd); errors.Is(err, errNoStore) && hasDefault {
 		if isNested(name) {
 			return misuse{cmd, errors.New("cannot determine the store of the enclosing run: set LOCK_URL or --url")}
 		}
-		if len(passwordsIn(name)) > 0 { // the URL was typed in place of NAME
+		if len(redact.PasswordsIn(name)) > 0 { // the URL was typed in place of NAME
 			return err
 		}
 		o.stores = stores{url: "file://"}
-		newReporter(o.json, false).warn("default-store", "warning: no --url or LOCK_URL, so the lock covers only this user on this host; use --url file:// if that is intended")
+		report.New(report.Options{JSON: o.json}).Warn("default-store", "warning: no --url or LOCK_URL, so the lock covers only this user on this host; use --url file:// if that is intended")
 	} else if err != nil {
 		return err
 	}
-	if o.period.isSet() || o.ticket != "" {
+	if o.period.IsSet() || o.ticket != "" {
 		o.ignoreMinHold = true
 	} else if !cmd.Flags().Changed("min-hold") {
 		o.minHold = o.duration("min_hold", 0)
@@ -243,7 +248,7 @@ func (o *runOptions) source() (lockSource, error) {
 		return nil, errTicketInMove
 	case o.ticket != "":
 		return &ticketSource{runOptions: o}, nil
-	case o.period.isSet():
+	case o.period.IsSet():
 		return newPeriodSource(o)
 	}
 	return &plainSource{runOptions: o}, nil

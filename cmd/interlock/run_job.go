@@ -14,15 +14,21 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/environ"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
 	"github.com/interlock-go/lock/internal/jobrun"
 )
 
 // lockSource is one of the ways in which run gets its lock: by name, for a period or by ticket.
 type lockSource interface {
 	// take returns the lock, or errSkipped.
-	take(ctx context.Context, r *reporter, l lock.Locker) (grant, error)
+	take(ctx context.Context, r *report.Reporter, l lock.Locker) (grant, error)
 	// giveBack records a success if there is a place for it, and ends the Handle.
-	giveBack(r *reporter, h *lock.Handle, succeeded bool) (keptLock, error)
+	giveBack(r *report.Reporter, h *lock.Handle, succeeded bool) (keptLock, error)
 }
 
 // grant is what COMMAND runs under.
@@ -42,7 +48,7 @@ type keptLock struct {
 }
 
 // runJob is a variable for tests in virtual time, which cannot wait for a process.
-var runJob = (*job).run
+var runJob = (*supervise.Job).Run
 
 // run takes the lock, runs the command under it, and returns the exit code.
 func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
@@ -53,7 +59,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 	}
 	ctx, interrupted := interruptible()
 	if o.wait.set {
-		r.note("waiting", "name", o.name, "for", o.wait.String())
+		r.Note("waiting", "name", o.name, "for", o.wait.String())
 	}
 	renewed := make(chan struct{}, 1)
 	var g grant
@@ -62,7 +68,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 		g, err = s.take(ctx, r, locker)
 	}
 	h := g.handle
-	passOn := notifyPassedOn()
+	passOn := notifyForwarded()
 	if sig := interrupted(); sig != nil {
 		if h != nil {
 			_, _ = s.giveBack(r, h, false)
@@ -70,7 +76,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 		if locker != nil {
 			_ = closeUnless(passOn, true, locker)
 		}
-		return r.interrupted(sig)
+		return r.Interrupted(sig)
 	}
 	if err != nil {
 		if locker != nil {
@@ -83,31 +89,31 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 	}
 
 	token, _ := h.Token()
-	r.note("acquired", "name", h.Name(), "token", int64(token), "ttl", h.TTL().String())
-	env, cleanup := o.environment(h)
-	j := job{
-		locks: append(lock.Handles{h}, g.others...), oncePer: o.period.isSet(),
-		argv: argv, env: append(env, g.env...), grace: killGrace(confirmedTTL(h, locker.Guarantees())), limit: o.maxHold,
-		renewed: renewed, signals: passOn, report: r,
+	r.Note("acquired", "name", h.Name(), "token", int64(token), "ttl", h.TTL().String())
+	env, cleanup := environ.ForCommand(h, environ.Stores{URL: o.url, Second: o.second, Export: o.exportURL})
+	j := supervise.Job{
+		Locks: append(lock.Handles{h}, g.others...), OncePer: o.period.IsSet(),
+		Argv: argv, Env: append(env, g.env...), Grace: supervise.Grace(h, locker.Guarantees()), MaxHold: o.maxHold,
+		Renewed: renewed, Signals: passOn, Report: r,
 	}
 	end := runJob(&j)
 	cleanup()
-	if end.survivors {
+	if end.Survivors {
 		// Processes may still run under the lock, so leave it to expire.
-		r.fail("os", "the command's processes survived SIGKILL; not releasing the lock")
-		if end.told {
-			return exitLost
+		r.Fail("os", "the command's processes survived SIGKILL; not releasing the lock")
+		if end.Aborted {
+			return exitcode.Lost
 		}
-		return exitOS
+		return exitcode.OS
 	}
-	if end.atOnce { // do not wait for a store that may be away
-		r.fail("lost", r.withLastError(o.lossText(h.Name(), j.locks.Err(), end))+o.ticketAdvice(j.locks.Err(), end))
-		return exitLost
+	if end.ExitAtOnce { // do not wait for a store that may be away
+		r.Fail("lost", r.WithLastError(o.lossText(h.Name(), j.Locks.Err(), end))+o.ticketAdvice(j.Locks.Err(), end))
+		return exitcode.Lost
 	}
 	code := o.finish(r, s, locker, h, end, passOn)
-	if end.interrupted {
+	if end.Interrupted {
 		endLog() // interlock does not return from the next line
-		interruptGroup()
+		supervise.InterruptGroup()
 	}
 	return code
 }
@@ -131,92 +137,92 @@ func (o *runOptions) options(renewed chan<- struct{}) []lock.SetupOption {
 	if o.maxHold > 0 {
 		// The job enforces the limit, and needs the lock while COMMAND shuts down. The
 		// Locker's limit matters only for a COMMAND that cannot be killed.
-		const shutdown = 2 * maxKillGrace
+		const shutdown = 2 * supervise.MaxKillGrace
 		opts = append(opts, lock.MaxHold(min(o.maxHold, math.MaxInt64-shutdown)+shutdown))
 	}
 	return opts
 }
 
 // finish gives the lock back and returns the exit code.
-func (o *runOptions) finish(r *reporter, s lockSource, locker lock.Locker, h *lock.Handle, end ending, signals <-chan os.Signal) int {
+func (o *runOptions) finish(r *report.Reporter, s lockSource, locker lock.Locker, h *lock.Handle, end supervise.Ending, signals <-chan os.Signal) int {
 	var kept atomic.Pointer[keptLock]
 	what := "the release of "
-	if o.period.isSet() && end.succeeded() {
+	if o.period.IsSet() && end.Succeeded() {
 		what = "the record of "
 	}
-	endWait := r.await(what+plainText(h.Name()), func(ctx context.Context, waited time.Duration) waitReason {
+	endWait := r.Await(what+format.Name(h.Name()), func(ctx context.Context, waited time.Duration) report.Reason {
 		if k := kept.Load(); k != nil && time.Until(k.until) > 0 {
-			return waitReason{text: fmt.Sprintf("command has ended, but %s lasts for another %s", k.flag, short(time.Until(k.until))), id: k.flag}
+			return report.Reason{Text: fmt.Sprintf("command has ended, but %s lasts for another %s", k.flag, format.Duration(time.Until(k.until))), ID: k.flag}
 		}
-		return slowStore(ctx, waited)
+		return report.SlowStore(ctx, waited)
 	})
-	k, err := s.giveBack(r, h, end.succeeded())
+	k, err := s.giveBack(r, h, end.Succeeded())
 	if err == nil {
 		kept.Store(&k)
 	}
 	lost := errors.Is(err, lock.ErrLost)
-	if closed := closeUnless(signals, end.asked || end.interrupted, locker); err == nil {
+	if closed := closeUnless(signals, end.Asked || end.Interrupted, locker); err == nil {
 		err = closed
 	}
 	endWait()
-	r.flush(100 * time.Millisecond) // the reports of the job come first
-	code := end.code
+	r.Flush(100 * time.Millisecond) // the reports of the job come first
+	code := end.Code
 	switch {
-	case end.err != nil:
-		r.fail("os", end.err.Error())
+	case end.Err != nil:
+		r.Fail("os", end.Err.Error())
 	case errors.Is(err, jobrun.ErrNotRecorded):
 		text := err.Error()
-		if end.left {
+		if end.Left {
 			text += "; end the processes that the command left, or the next attempt may overlap them"
 		}
-		r.fail("unavailable", text)
-		code = exitUnavailable
-	case lost, end.told:
-		r.fail("lost", r.withLastError(o.lossText(h.Name(), err, end))+o.ticketAdvice(err, end))
+		r.Fail("unavailable", text)
+		code = exitcode.Unavailable
+	case lost, end.Aborted:
+		r.Fail("lost", r.WithLastError(o.lossText(h.Name(), err, end))+o.ticketAdvice(err, end))
 	case err != nil:
-		r.warn("release", err.Error())
+		r.Warn("release", err.Error())
 	}
 	switch {
-	case end.told, lost && code == 0:
-		code = exitLost
-	case end.err != nil && code == 0:
-		code = exitOS
-	case code == 0 && o.period.isSet() && !end.succeeded():
-		r.warn(string(jobrun.NotRecorded), fmt.Sprintf("warning: command exited with 0 after a signal, so this run of %q is not recorded as a success", h.Name()))
+	case end.Aborted, lost && code == 0:
+		code = exitcode.Lost
+	case end.Err != nil && code == 0:
+		code = exitcode.OS
+	case code == 0 && o.period.IsSet() && !end.Succeeded():
+		r.Warn(string(jobrun.NotRecorded), fmt.Sprintf("warning: command exited with 0 after a signal, so this run of %q is not recorded as a success", h.Name()))
 	}
-	r.note("ended", "code", code, "lost", lost || end.told)
+	r.Note("ended", "code", code, "lost", lost || end.Aborted)
 	return code
 }
 
 // lossText returns which lock was lost and why, and whether COMMAND was ended.
-func (o *runOptions) lossText(name string, err error, end ending) string {
-	if end.timedOut {
+func (o *runOptions) lossText(name string, err error, end supervise.Ending) string {
+	if end.TimedOut {
 		return fmt.Sprintf("lock %q exceeded --max-hold %v; command terminated", name, o.maxHold)
 	}
-	if end.told && end.lock != nil { // others may have been lost since
-		name, err = end.lock.Name(), errors.Join(end.lock.Err(), err)
+	if end.Aborted && end.Lock != nil { // others may have been lost since
+		name, err = end.Lock.Name(), errors.Join(end.Lock.Err(), err)
 	}
 	text := fmt.Sprintf("lock %q could not be renewed in time", name)
 	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
 		text = lostErr.Error()
 	}
-	if end.told {
+	if end.Aborted {
 		return text + "; command terminated"
 	}
 	return text
 }
 
 // findCommand checks that the command can be executed, before run takes the lock.
-func findCommand(r *reporter, command string) int {
+func findCommand(r *report.Reporter, command string) int {
 	switch _, err := exec.LookPath(command); {
 	case err == nil:
 		return 0
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		r.fail("command", urlsIn(command).redact(err.Error()))
-		return exitNotFound
+		r.Fail("command", redact.URLsIn(command).Hide(err.Error()))
+		return exitcode.NotFound
 	default:
-		r.fail("command", urlsIn(command).redact(err.Error()))
-		return exitNotExecutable
+		r.Fail("command", redact.URLsIn(command).Hide(err.Error()))
+		return exitcode.NotExecutable
 	}
 }
 
@@ -236,7 +242,7 @@ func closeUnless(signals <-chan os.Signal, asked bool, l lock.Locker) error {
 		case <-enough:
 			return errors.New("interrupted: the lock may be released before --min-hold has passed")
 		case s := <-signals:
-			asked = asked || ends(s)
+			asked = asked || supervise.IsEnding(s)
 		}
 	}
 }

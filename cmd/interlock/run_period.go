@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/jobrun"
 )
@@ -23,23 +25,23 @@ type periodSource struct {
 
 func newPeriodSource(o *runOptions) (lockSource, error) {
 	j := jobrun.Job{
-		Name: o.name, Locks: o.locks, Schedule: o.period.next, Started: time.Now(), StartWithin: o.startWithin,
+		Name: o.name, Locks: o.locks, Schedule: o.period.Next, Started: time.Now(), StartWithin: o.startWithin,
 		Wait: o.wait.forever || o.wait.d > 0, Rerun: o.rerun,
 	}
-	if !o.scheduled.t.IsZero() {
-		j.Scheduled = o.period.at(o.scheduled)
+	if o.scheduled.IsSet() {
+		j.Scheduled = o.period.At(o.scheduled)
 	}
-	if jobrun.IsFuture(j.Scheduled, j.Started) || !o.scheduled.noOffset && jobrun.IsFuture(o.scheduled.t, j.Started) {
+	if jobrun.IsFuture(j.Scheduled, j.Started) || o.scheduled.IsFuture(j.Started) {
 		return nil, errors.New("--scheduled is in the future: its success would block every period until then")
 	}
 	return &periodSource{runOptions: o, job: j}, nil
 }
 
-func (s *periodSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
+func (s *periodSource) take(ctx context.Context, r *report.Reporter, l lock.Locker) (grant, error) {
 	waiter := &jobLocker{Locker: l, options: &s.lockOptions, report: r, job: s.name}
 	s.job.Locker, s.job.OnEarly = waiter, waiter.awaitPeriod
-	s.job.Warn = func(event jobrun.Event, text string) { r.warn(string(event), "warning: "+text+advice(event, s.name)) }
-	endWait := r.await(plainText(s.name), waiter.reason)
+	s.job.Warn = func(event jobrun.Event, text string) { r.Warn(string(event), "warning: "+text+advice(event, s.name)) }
+	endWait := r.Await(format.Name(s.name), waiter.reason)
 	a, err := s.job.Begin(ctx)
 	endWait()
 	if err != nil {
@@ -54,7 +56,7 @@ func (s *periodSource) take(ctx context.Context, r *reporter, l lock.Locker) (gr
 	return grant{handle: a.Held[0], others: a.Held[1:], env: env}, nil
 }
 
-func (s *periodSource) giveBack(_ *reporter, _ *lock.Handle, succeeded bool) (keptLock, error) {
+func (s *periodSource) giveBack(_ *report.Reporter, _ *lock.Handle, succeeded bool) (keptLock, error) {
 	var notRecorded error
 	if succeeded {
 		ctx, stop := interruptible()
@@ -66,13 +68,13 @@ func (s *periodSource) giveBack(_ *reporter, _ *lock.Handle, succeeded bool) (ke
 	return keptLock{}, cmp.Or(notRecorded, s.attempt.Held.Release(ctx))
 }
 
-func (s *periodSource) reportSkip(r *reporter, a *jobrun.Attempt) {
+func (s *periodSource) reportSkip(r *report.Reporter, a *jobrun.Attempt) {
 	period := jobrun.Format(a.Period)
 	text := fmt.Sprintf("skipped: the period %s of %q has succeeded", period, s.name)
 	if a.Last.After(a.Period) {
 		text = fmt.Sprintf("skipped the period %s of %q: the later period %s has succeeded", period, s.name, jobrun.Format(a.Last))
 	}
-	r.skipped("done", text)
+	r.Skipped("done", text)
 }
 
 // advice returns what the user can do about a warning for the job name, as the end of a sentence.
@@ -106,9 +108,9 @@ func (s *periodSource) runsElsewhere(ctx context.Context, l lock.Locker) bool {
 			return true
 		}
 		last, _ := jobrun.Last(ctx, l, s.name)
-		return !s.rerun && !last.Before(s.period.at(s.scheduled))
+		return !s.rerun && !last.Before(s.period.At(s.scheduled))
 	}
-	return look() || backoff.Sleep(ctx, noticeable) && look()
+	return look() || backoff.Sleep(ctx, report.Noticeable) && look()
 }
 
 // jobLocker waits for each of a job's locks as run does for one, and knows what the job waits for.
@@ -116,7 +118,7 @@ type jobLocker struct {
 	lock.Locker
 
 	options *lockOptions
-	report  *reporter
+	report  *report.Reporter
 	job     string
 	name    atomic.Pointer[string]    // the lock that Acquire waits for
 	next    atomic.Pointer[time.Time] // the period that an early start waits for
@@ -141,17 +143,17 @@ func (l *jobLocker) awaitPeriod(next time.Time) {
 	l.options.deadline = l.options.deadline.Add(max(time.Until(next), 0))
 }
 
-func (l *jobLocker) reason(ctx context.Context, waited time.Duration) waitReason {
+func (l *jobLocker) reason(ctx context.Context, waited time.Duration) report.Reason {
 	if next := l.next.Load(); next != nil && time.Until(*next) > 0 {
-		return waitReason{text: "the next period begins in " + short(time.Until(*next)), id: "period"}
+		return report.Reason{Text: "the next period begins in " + format.Duration(time.Until(*next)), ID: "period"}
 	}
 	name := l.name.Load()
 	if name == nil {
-		return slowStore(ctx, waited)
+		return report.SlowStore(ctx, waited)
 	}
 	reason := lockReason(l.report, l.Locker, *name)(ctx, waited)
-	if *name != l.job && reason.text != "" {
-		reason.text = "lock " + plainText(*name) + ": " + reason.text
+	if *name != l.job && reason.Text != "" {
+		reason.Text = "lock " + format.Name(*name) + ": " + reason.Text
 	}
 	return reason
 }

@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
 // plainSource takes the lock NAME, and releases it.
@@ -16,7 +18,7 @@ type plainSource struct {
 	kept keptLock
 }
 
-func (s *plainSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
+func (s *plainSource) take(ctx context.Context, r *report.Reporter, l lock.Locker) (grant, error) {
 	if s.done = s.marker(l); s.skipIfDone > 0 {
 		if err := s.done.validate(); err != nil {
 			return grant{}, err
@@ -36,19 +38,58 @@ func (s *plainSource) take(ctx context.Context, r *reporter, l lock.Locker) (gra
 	}
 	done, err := s.done.isSet(ctx)
 	if err == nil && done {
-		r.skipped("done", fmt.Sprintf("skipped: another run of %q has succeeded", s.name))
+		r.Skipped("done", fmt.Sprintf("skipped: another run of %q has succeeded", s.name))
 		err = errSkipped
 	}
 	return grant{handle: h}, err
 }
 
-func (s *plainSource) giveBack(r *reporter, h *lock.Handle, succeeded bool) (keptLock, error) {
+func (s *plainSource) giveBack(r *report.Reporter, h *lock.Handle, succeeded bool) (keptLock, error) {
 	if s.skipIfDone > 0 && succeeded {
 		if err := s.done.set(h.Context()); err != nil {
-			r.warn("done", "command succeeded but may run again: cannot record success: "+err.Error())
+			r.Warn("done", "command succeeded but may run again: cannot record success: "+err.Error())
 		} else {
 			s.kept = keptLock{"--skip-if-done", time.Now().Add(s.skipIfDone)}
 		}
 	}
 	return s.kept, release(h)
+}
+
+// doneMarker implements --skip-if-done. A held lock does not tell whether its holder
+// works, failed or died, so success is recorded in a second lock that MinHold keeps. It is
+// read and written only under the job's lock.
+type doneMarker struct {
+	locker lock.Locker
+	name   string
+	keep   time.Duration
+}
+
+func (o *runOptions) marker(l lock.Locker) doneMarker {
+	return doneMarker{l, o.name + ":done", o.skipIfDone}
+}
+
+// validate finds out, without a request, whether the store would refuse the marker.
+func (m doneMarker) validate() error {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	if err := m.set(ctx); errors.Is(err, lock.ErrInvalid) || errors.Is(err, lock.ErrUnsupported) {
+		return fmt.Errorf("--skip-if-done: %w", err)
+	}
+	return nil
+}
+
+func (m doneMarker) isSet(ctx context.Context) (bool, error) {
+	entries, err := inspect(ctx, m.locker, m.name)
+	return isHeld(entries), err
+}
+
+func (m doneMarker) set(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	// MaxHold overrides the job's, which may be shorter than keep.
+	h, err := m.locker.Acquire(ctx, m.name, lock.MinHold(m.keep), lock.MaxHold(m.keep+attemptTimeout))
+	if err != nil {
+		return err
+	}
+	return h.Release(ctx)
 }

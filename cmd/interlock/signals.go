@@ -4,8 +4,8 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"slices"
-	"syscall"
+
+	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
 )
 
 // notify is a variable for tests in virtual time, where package signal does not work.
@@ -16,7 +16,7 @@ var notify = signal.Notify
 func interruptible() (context.Context, func() os.Signal) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := make(chan os.Signal, 1)
-	for _, s := range endingSignals {
+	for _, s := range supervise.EndingSignals {
 		if !signal.Ignored(s) {
 			notify(c, s)
 		}
@@ -39,24 +39,14 @@ func interruptible() (context.Context, func() os.Signal) {
 	}
 }
 
-// notifyPassedOn starts to collect the signals that are passed on to COMMAND. A signal
+// notifyForwarded starts to collect the signals that are passed on to COMMAND. A signal
 // that is ignored, as under nohup, stays ignored, for COMMAND too.
-func notifyPassedOn() chan os.Signal {
+func notifyForwarded() chan os.Signal {
 	c := make(chan os.Signal, 64)
-	for _, s := range passedOnSignals {
+	for _, s := range supervise.ForwardedSignals {
 		if !signal.Ignored(s) {
 			notify(c, s)
 		}
 	}
 	return c
-}
-
-func signalNumber(s os.Signal) int {
-	n, _ := s.(syscall.Signal)
-	return int(n)
-}
-
-// ends reports whether s is a request to end.
-func ends(s os.Signal) bool {
-	return slices.Contains(endingSignals, s)
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/period"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/once"
-)
-
-const (
-	exitFree    = 1 // nobody has the lock
-	exitOverdue = 2 // the job needs attention; monitoring plugins use 2 for "critical"
 )
 
 // optionalRecordTimeout limits the wait for a record on which the exit code does not depend.
@@ -48,7 +48,7 @@ Exit codes:
 type statusFlags struct {
 	inspectFlags
 
-	period  period
+	period  period.Period
 	overdue time.Duration
 }
 
@@ -62,7 +62,7 @@ func newStatus(code *int) *cobra.Command {
 			"  interlock status --once-per 'CRON_TZ=UTC 0 3 * * *' --overdue 2h nightly-report",
 		Args: oneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if o.period.isSet() != cmd.Flags().Changed("overdue") {
+			if o.period.IsSet() != cmd.Flags().Changed("overdue") {
 				return misuse{cmd, errors.New("--once-per and --overdue go together, as in --once-per 1h --overdue 10m")}
 			}
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
@@ -91,33 +91,33 @@ func (o *statusFlags) status(ctx context.Context, w io.Writer, l lock.Locker, na
 		err = state.writeJSON(w, all)
 	} else {
 		if len(all) == 0 {
-			_, err = fmt.Fprintf(w, "%s is not held\n", plainText(name))
+			_, err = fmt.Fprintf(w, "%s is not held\n", format.Name(name))
 		} else {
 			err = o.show(w, all)
 		}
 		fmt.Fprint(w, state.text())
 	}
 	switch {
-	case o.period.isSet() && state.verdict != jobOK:
-		return exitOverdue, err
-	case o.period.isSet() || isHeld(all):
+	case o.period.IsSet() && state.verdict != jobOK:
+		return exitcode.Overdue, err
+	case o.period.IsSet() || isHeld(all):
 		return 0, err
 	}
-	return exitFree, err
+	return exitcode.Free, err
 }
 
 // readRecord fails only with --overdue: a user who may inspect locks need not be allowed to
 // read records.
 func (o *statusFlags) readRecord(ctx context.Context, l lock.Locker, name string) (time.Time, error) {
-	if o.period.isSet() {
+	if o.period.IsSet() {
 		return lastSuccess(ctx, l, name, attemptTimeout)
 	}
 	last, err := lastSuccess(ctx, l, name, optionalRecordTimeout)
 	switch {
 	case err == nil, ctx.Err() != nil, errors.Is(err, lock.ErrUnsupported):
-	case errors.Is(err, lock.ErrRefused) && !isTerminal(os.Stderr): // Scripts that know nothing of records stay silent.
+	case errors.Is(err, lock.ErrRefused) && !format.IsTerminal(os.Stderr): // Scripts that know nothing of records stay silent.
 	default:
-		newReporter(false, false).warn("record", "the last success is unknown: "+err.Error())
+		report.Text().Warn("record", "the last success is unknown: "+err.Error())
 	}
 	return last, nil //nolint:nilerr // the record is optional
 }
@@ -148,15 +148,15 @@ type jobState struct {
 
 func (o *statusFlags) stateAt(now time.Time, name string, last time.Time) jobState {
 	s := jobState{name: name, now: now, last: last}
-	s.foreign = o.period.isSet() && !last.IsZero() && !jobrun.Schedule(o.period.next).Has(last)
+	s.foreign = o.period.IsSet() && !last.IsZero() && !jobrun.Schedule(o.period.Next).Has(last)
 	switch {
 	case jobrun.IsFuture(last, now):
 		s.verdict = jobFuture
-	case !o.period.isSet():
+	case !o.period.IsSet():
 	case last.IsZero():
 		s.verdict = jobNever
-	case last.Before(o.period.latest(now.Add(-o.overdue))):
-		s.verdict, s.missed = jobOverdue, o.period.next(last)
+	case last.Before(o.period.Latest(now.Add(-o.overdue))):
+		s.verdict, s.missed = jobOverdue, o.period.Next(last)
 	case s.foreign:
 		s.verdict = jobForeign
 	default:
@@ -177,7 +177,7 @@ func (s jobState) text() string {
 		text += "overdue: no success for " + describePeriod(s.missed, s.now) + "\n"
 	case jobFuture:
 		text += "the record is in the future, so all periods until then are skipped; if this host's clock is right, " +
-			"remove the record with: interlock forget " + shellWord(s.name) + "\n"
+			"remove the record with: interlock forget " + format.ShellWord(s.name) + "\n"
 	}
 	if s.foreign {
 		text += "the last success is not a time of this schedule" + advice(jobrun.ForeignRecord, s.name) + "\n"
@@ -192,7 +192,7 @@ func (s jobState) writeJSON(w io.Writer, all []lock.Entry) error {
 		lines = append(lines, lineOf(e))
 	}
 	if len(all) == 0 && (!s.last.IsZero() || s.verdict != "") {
-		lines = append(lines, entryLine{Name: withoutPassword(s.name), State: "free"})
+		lines = append(lines, entryLine{Name: redact.Name(s.name), State: "free"})
 	}
 	for _, l := range lines {
 		l.LastSuccess, l.Job = s.last, s.verdict
@@ -201,4 +201,13 @@ func (s jobState) writeJSON(w io.Writer, all []lock.Entry) error {
 		}
 	}
 	return nil
+}
+
+// describePeriod names a period by its scheduled time, and says how long ago that was.
+func describePeriod(scheduled, now time.Time) string {
+	text := "the period of " + jobrun.Format(scheduled)
+	if scheduled.After(now) {
+		return text + " (in " + format.Duration(scheduled.Sub(now)) + ")"
+	}
+	return text + " (" + format.Duration(now.Sub(scheduled)) + " ago)"
 }

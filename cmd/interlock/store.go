@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/environ"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
 var errNoStore = errors.New("missing store URL")
@@ -29,47 +32,16 @@ func storeURL(cmd *cobra.Command, url string) (string, error) {
 		return url, nil
 	}
 	// An enclosing run hides a LOCK_URL with a password, so there "$LOCK_URL" is empty.
-	if given && os.Getenv(hiddenURLEnv) == "" {
+	if given && !environ.IsURLHidden() {
 		return "", misuse{cmd, fmt.Errorf("%s is empty: expected a store URL, such as redis://host:6379", source)}
 	}
-	if url, err := parentURL(); url != "" || err != nil {
+	if url, err := environ.ParentURL(); url != "" || err != nil {
 		return url, err
 	}
-	if name := strayParameter(os.Environ()); name != "" {
+	if name := environ.StrayParameter(os.Environ()); name != "" {
 		return "", misuse{cmd, fmt.Errorf("LOCK_URL is not set, but the variable %q is, as if the shell had split a URL at '&': put the URL in quotes, or pass --url", name)}
 	}
 	return "", misuse{cmd, fmt.Errorf("%w: set LOCK_URL, or pass --url redis://host:6379 (or --url file:// for this host only)", errNoStore)}
-}
-
-// parameterName matches the parameters of the stores' URLs, and the usual ones of their clients.
-var parameterName = regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
-	ttl grace max_hold min_hold owner token_base renew prefix ca cert key
-	acl tick leading_slash table context kubeconfig server
-	addr client_name cluster db eviction fencing master_name max_retries max_ttl protocol quarantine
-	raw_keys replicas sentinel\w* skip_verify user username password
-	application_name channel_binding connection_limit dbname default_query_exec_mode
-	default_transaction_read_only gssencmode host hostaddr keepalives\w* lock_max_waiters lock_prefix
-	options passfile pgbouncer port require_auth requirepeer role schema search_path service servicefile
-	synchronous_commit target_session_attrs timezone
-	charset collation loc parseTime serverTimezone socket sql_mode time_zone tls unix_socket useSSL
-	endpoint kmskeyid path_style profile region ssetype
-	appName authMechanism\w* authSource collection compressors directConnection journal loadBalanced
-	m(ax|in)PoolSize readConcernLevel readPreference\w* replicaSet retry(Reads|Writes) srv[A-Z]\w+ tls[A-Z]\w+ w [a-z]\w+MS
-	amp use_path_style s3ForcePathStyle force_path_style forcePathStyle disable_https disableSSL endpoint_url
-	kms_key_id awssdk fips dualstack wtimeout master_set verifyPeer clientName virtual_host health_check_interval
-	socket_\w+ cacert tls_\w+ requireSSL verifyServerCertificate channelBinding targetServerType
-	pool_\w+ ssl\w* timeout [a-z]+(_t|T)imeout`), "|") + `)$`)
-
-// strayParameter returns a variable that is named like a URL parameter, or "". A shell reads
-// "LOCK_URL=redis://host?prefix=shop&ttl=15s interlock" as two commands, and the second has
-// only the variable ttl.
-func strayParameter(env []string) string {
-	for _, v := range env {
-		if name, _, _ := strings.Cut(v, "="); parameterName.MatchString(name) {
-			return name
-		}
-	}
-	return ""
 }
 
 // openStore opens one store, also during a move.
@@ -94,4 +66,76 @@ func withoutParams(url string, names ...string) (string, error) {
 		return slices.Contains(names, name)
 	})
 	return strings.TrimSuffix(base+"?"+strings.Join(kept, "&"), "?"), nil
+}
+
+// stores are where a command's locks are: on one store, or on two during a move.
+type stores struct {
+	url    string // tokens come from it
+	second string // "" unless locks are moving
+}
+
+func (s *stores) secondFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.second, "second-url", "", "the other store during a move (default $LOCK_SECOND_URL)")
+}
+
+// resolve completes the flags from the environment.
+func (s *stores) resolve(cmd *cobra.Command) (err error) {
+	s.url, err = storeURL(cmd, s.url)
+	if errors.Is(err, errNoStore) && environ.GivenSecond(s.second) != "" { // run must not fall back to a file lock
+		return misuse{cmd, errors.New("there is a second store URL, but no first: set LOCK_URL, or pass --url; put a URL in quotes if it has an '&'")}
+	}
+	if err != nil {
+		return err
+	}
+	if s.second, err = environ.RevealSecond(environ.GivenSecond(s.second)); err != nil {
+		return err
+	}
+	if s.second == driver.TrimURL(s.url) {
+		return misuse{cmd, errors.New("both URLs name the same store: a move needs the old one and the new one; to use one store, leave LOCK_SECOND_URL and --second-url empty")}
+	}
+	// A script may have such a variable for its own use, so this is no error.
+	if s.second == "" && os.Getenv("token_base") != "" && !strings.Contains(s.url, "token_base=") {
+		report.New(report.Options{JSON: cmd.Flag("json").Value.String() == "true"}).Warn("split-url",
+			`warning: the variable "token_base" is set, as if the shell had split a URL at '&': put LOCK_URL and LOCK_SECOND_URL in quotes`)
+	}
+	return nil
+}
+
+// connect is dial for a command that makes one attempt, and has no reporter.
+func (s stores) connect(ctx context.Context, opts ...lock.SetupOption) (lock.Locker, error) {
+	defer report.Text().Await("the store", report.SlowStore)()
+	return s.dial(ctx, opts...)
+}
+
+// dial is lock.Open with a timeout. It prints the stores' warnings, unless opts have another
+// Logger.
+func (s stores) dial(ctx context.Context, opts ...lock.SetupOption) (lock.Locker, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	opts = append([]lock.SetupOption{lock.Logger(report.Text().Logger())}, opts...)
+	if s.second == "" {
+		return lock.Open(ctx, s.url, opts...)
+	}
+	return optional.OpenBoth(ctx, s.url, s.second, opts...)
+}
+
+// without is withoutParams for both URLs.
+func (s stores) without(names ...string) (_ stores, err error) {
+	if s.url, err = withoutParams(s.url, names...); err != nil || s.second == "" {
+		return s, err
+	}
+	if s.second, err = withoutParams(s.second, names...); err != nil {
+		err = fmt.Errorf("second URL: %w", err)
+	}
+	return s, err
+}
+
+// duration returns a lock setting of either URL. dial reports a mistake in it.
+func (s stores) duration(name string, def time.Duration) time.Duration {
+	for _, url := range []string{s.url, s.second} {
+		if u, err := driver.ParseURL(url); err == nil && u.Has(name) {
+			return u.Duration(name, def)
+		}
+	}
+	return def
 }

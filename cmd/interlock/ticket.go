@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
 var errTicketInMove = errors.New(`tickets do not work during a move, and --second-url or LOCK_SECOND_URL is set: ` +
@@ -16,7 +18,7 @@ var errTicketInMove = errors.New(`tickets do not work during a move, and --secon
 	`as in: LOCK_SECOND_URL= interlock release --url OLD_URL TICKET`)
 
 // resume returns the ticket's lock. With --wait it waits while the ticket is in use.
-func (o *lockOptions) resume(ctx context.Context, r *reporter, l lock.Locker, ticket string, opts ...lock.Option) (h *lock.Handle, err error) {
+func (o *lockOptions) resume(ctx context.Context, r *report.Reporter, l lock.Locker, ticket string, opts ...lock.Option) (h *lock.Handle, err error) {
 	err = o.retry(ctx, r, "the ticket", func() (err error) {
 		h, err = lock.Resume(ctx, l, ticket, opts...)
 		return err
@@ -25,26 +27,6 @@ func (o *lockOptions) resume(ctx context.Context, r *reporter, l lock.Locker, ti
 		err = fmt.Errorf("the ticket is stale, since its lock has expired or was released or broken: %w", err)
 	}
 	return h, err
-}
-
-// ticketSource resumes a lock for run --ticket, and detaches it again.
-type ticketSource struct {
-	*runOptions
-
-	minTTL time.Duration
-}
-
-func (s *ticketSource) take(ctx context.Context, r *reporter, l lock.Locker) (grant, error) {
-	s.minTTL = l.Guarantees().MinTTL
-	h, err := s.resume(ctx, r, l, s.ticket)
-	return grant{handle: h}, err
-}
-
-func (s *ticketSource) giveBack(_ *reporter, h *lock.Handle, _ bool) (keptLock, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
-	defer cancel()
-	_, err := h.Detach(ctx, s.minTTL) // a later expiry stays
-	return keptLock{}, err
 }
 
 // ticketOptions are the flags of acquire, extend and release.
@@ -56,8 +38,8 @@ type ticketOptions struct {
 
 // command completes cmd with what the three have in common. do gets the open store, and the
 // only argument.
-func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx context.Context, r *reporter, l lock.Locker, arg string) error) *cobra.Command {
-	o.conflictCode, o.ignoreMinHold = exitHeld, true
+func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx context.Context, r *report.Reporter, l lock.Locker, arg string) error) *cobra.Command {
+	o.conflictCode, o.ignoreMinHold = exitcode.Held, true
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.resolve(cmd); err != nil {
 			return err
@@ -75,7 +57,7 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 			// A clean-up step must outlast the use of the ticket by a step that was killed.
 			o.wait.d = o.duration("ttl", lock.DefaultTTL) + o.duration("grace", 0) + 10*time.Second
 		}
-		*code = o.run(cmd, func(ctx context.Context, r *reporter, l lock.Locker) error { return do(ctx, r, l, args[0]) })
+		*code = o.run(cmd, func(ctx context.Context, r *report.Reporter, l lock.Locker) error { return do(ctx, r, l, args[0]) })
 		return nil
 	}
 	cmd.Flags().SortFlags = false
@@ -85,14 +67,14 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 }
 
 // run opens the store, calls do, and returns the exit code. A signal ends do's ctx.
-func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *reporter, lock.Locker) error) int {
+func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *report.Reporter, lock.Locker) error) int {
 	r, endLog := o.begin()
 	defer endLog()
 	ctx, interrupted := interruptible()
 	l, err := o.open(ctx, r)
 	if err == nil {
 		err = do(ctx, r, l)
-		endWait := r.await("the store", slowStore)
+		endWait := r.Await("the store", report.SlowStore)
 		_ = l.Close() // what matters has been confirmed or reported
 		endWait()
 	}
@@ -100,10 +82,10 @@ func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *report
 	case err == nil:
 		return 0
 	case s != nil:
-		return r.interrupted(s)
+		return r.Interrupted(s)
 	case errors.Is(err, errNotPrinted):
-		r.fail("output", err.Error())
-		return exitOS
+		r.Fail("output", err.Error())
+		return exitcode.OS
 	}
 	return o.failed(r, cmd, err)
 }
@@ -133,4 +115,55 @@ func (o *ticketOptions) lockFor(l lock.Locker) ([]lock.Option, error) {
 		return []lock.Option{lock.TTL(d)}, nil
 	}
 	return nil, nil
+}
+
+// A process that cannot reach the store for one TTL loses its Handle, because another may then
+// use the ticket. The lock itself stays, so such a loss must not be taken for a stale ticket.
+
+var errTicketOutage = fmt.Errorf("%w: not confirmed in time, so the lock may still be held: repeat the command", lock.ErrUnavailable)
+
+// isStale reports whether err, of lock.Resume, says that the ticket's lock has ended.
+func isStale(err error) bool {
+	return errors.Is(err, lock.ErrLost) && !errors.Is(err, lock.ErrUnavailable)
+}
+
+// lostContact reports whether err is the loss of a resumed Handle, but not of its lock.
+func lostContact(err error) bool {
+	lost, ok := errors.AsType[*lock.LostError](err)
+	return ok && (lost.Cause == lock.CauseExpired || lost.Cause == lock.CauseSessionEnded)
+}
+
+// useTicket resumes the ticket and calls use, which ends the Handle. After an outage it begins
+// again, for as long as --wait allows.
+func (o *ticketOptions) useTicket(ctx context.Context, r *report.Reporter, l lock.Locker, ticket string, use func(*lock.Handle) error, opts ...lock.Option) error {
+	for {
+		h, err := o.resume(ctx, r, l, ticket, opts...)
+		if err != nil {
+			return err
+		}
+		err = use(h)
+		if lostContact(err) {
+			err = errTicketOutage
+		}
+		if !o.mayRetry(err) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+const ticketHelp = `
+While "interlock run --ticket" works under the ticket, it is in use. If that process is
+killed, the ticket stays in use for one TTL, which the default of --wait covers.
+
+Exit codes:
+
+      0  success
+     64  invalid arguments or URL; the ticket is empty, damaged or for another store
+     69  store unavailable, or access denied
+     75  the ticket is still in use
+     79  the ticket is stale: its lock has expired, or was released or broken`
+
+func (o *ticketOptions) resumeFlags(cmd *cobra.Command) {
+	cmd.Flags().Var(&o.wait, "wait", `how long to wait for the ticket and the store, or "forever" (default: the TTL plus 10s)`)
+	cmd.Flags().BoolVar(&o.json, "json", false, "log JSON to standard error")
 }

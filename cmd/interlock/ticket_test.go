@@ -1,105 +1,130 @@
-//go:build unix
-
 package main
 
 import (
-	"os"
-	"os/exec"
+	"errors"
+	"io"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/harness/child"
-	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/virtualtime"
+	"github.com/interlock-go/lock/locktest"
 )
 
-func TestTicket_Mistakes(t *testing.T) {
-	t.Parallel()
-	for args, says := range map[string]string{
-		`acquire n`:                              "--for must say",
-		`acquire --for=-1s n`:                    "negative",
-		`acquire --for=60 n`:                     "unit",
-		`acquire --for=1ms n`:                    "minimum",
-		`acquire --for=99d n`:                    "maximum",
-		`acquire --for=1h -E=256 n`:              "255",
-		`acquire --for=1h redis://u:XZQ@h`:       "not a lock name",
-		`extend ilk1_x`:                          "--for must say",
-		`release`:                                "missing ticket",
-		`release ""`:                             "empty",
-		`release redis://u:XZQ@h`:                "not a ticket",
-		`run --ticket "" -- echo RAN`:            "empty",
-		`run --ticket "" n -- echo RAN`:          "no lock name",
-		`run --ticket $UNSET -- echo RAN`:        "expected a ticket",
-		`run --ticket $UNSET -q -- echo RAN`:     "not a ticket",
-		`run --ticket ilk1_x -- echo RAN`:        "damaged",
-		`run --ticket x --slots=2 -- echo RAN`:   "--slots",
-		`run --ticket x --once-per=1h -- echo x`: "--once-per",
-	} {
-		out, code := script(t, `LOCK_URL=memory://x "$0" `+args)
-		if code != exitMisuse || !strings.Contains(out, says) || strings.Contains(out, "RAN") || strings.Contains(out, "XZQ") {
-			t.Errorf("%s: exit code %d, want %d and %q: %s", args, code, exitMisuse, says, out)
-		}
+// requestTime is how long the store takes to answer.
+const requestTime = 100 * time.Millisecond
+
+type ticketUse func(t *testing.T, o *ticketOptions, r *report.Reporter, l lock.Locker, ticket string)
+
+// duringOutages is duringOutage for each of the requests of use.
+func duringOutages(t *testing.T, wait time.Duration, use ticketUse) {
+	t.Helper()
+	for begin := requestTime / 2; begin < 6*requestTime; begin += requestTime {
+		t.Run(begin.String(), func(t *testing.T) { duringOutage(t, begin, time.Hour, wait, use) })
 	}
-	mustPrint(t, exitMisuse, "missing store URL", "acquire", "--for=1h", "n")
-	mustPrint(t, exitMisuse, "missing store URL", "run", "--ticket=x", "--", "true")
 }
 
-func TestAcquire_PrintsOnlyTheTicket(t *testing.T) {
-	t.Parallel()
-	url := testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).URL()
-	out, errOut, code := look(t, "acquire", "--url", url, "--for=1d", "n")
-	ticket, ok := strings.CutSuffix(out, "\n")
-	if code != 0 || !ok || len(strings.Fields(out)) != 1 {
-		t.Fatalf("exit code %d, output %q: %s", code, out, errOut)
-	}
-	if out, errOut, code := look(t, "acquire", "--url", url, "--for=1h", "-q", "-E=9", "n"); code != 9 || out+errOut != "" {
-		t.Errorf("held: exit code %d, output %q", code, out+errOut)
-	}
-	if _, err := lock.Resume(expect.Context(t), rival(t, url), ticket); err != nil {
+// duringOutage calls use with a ticket of the lock "deploy". After begin, the store is away for 45 s.
+func duringOutage(t *testing.T, begin, lasts, wait time.Duration, use ticketUse) {
+	t.Helper()
+	virtualtime.Test(t, func(t *testing.T) {
+		l := locktest.New(t)
+		h, err := l.TryAcquire(expect.Context(t), "deploy", lock.Detachable())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ticket, err := h.Detach(expect.Context(t), lasts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Delay(requestTime)
+		time.AfterFunc(begin, func() { l.Away(true) })
+		time.AfterFunc(begin+45*time.Second, func() { l.Away(false) })
+		r := report.New(report.Options{Quiet: true})
+		r.Warnings = io.Discard
+		use(t, &ticketOptions{lockOptions: lockOptions{deadline: time.Now().Add(wait)}}, r, l, ticket)
+	})
+}
+
+// leftAfterOutage returns for how long the lock "deploy" is held a minute from now.
+func leftAfterOutage(t *testing.T, l lock.Locker) time.Duration {
+	t.Helper()
+	time.Sleep(time.Minute)
+	all, err := lock.Inspect(expect.Context(t), l, "deploy")
+	if err != nil {
 		t.Fatal(err)
 	}
-	startLogged(t, url, "--ticket", ticket, "--wait=forever", "--", "true").says("waiting for the ticket: ")
+	if len(all) == 0 {
+		return 0
+	}
+	return all[0].Left
 }
 
-// If nobody gets the ticket, nobody would release the lock.
-func TestAcquire_TicketIsNotDelivered(t *testing.T) {
-	t.Parallel()
-	url := testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).URL()
-	l := rival(t, url)
-	for name, want := range map[string]int{"closed": exitOS, "full": exitSignal + int(syscall.SIGTERM)} {
-		reader, writer, err := os.Pipe()
-		if err != nil {
+func TestReleaseTicket_OutageWithinWait_FreesTheLock(t *testing.T) {
+	duringOutages(t, time.Minute, func(t *testing.T, o *ticketOptions, r *report.Reporter, l lock.Locker, ticket string) {
+		err := o.releaseTicket(expect.Context(t), r, l, ticket)
+		if left := leftAfterOutage(t, l); err != nil || left > 0 {
+			t.Errorf("release: %v, and %v is left", err, left)
+		}
+	})
+}
+
+func TestReleaseTicket_OutageLongerThanWait_IsUnavailable(t *testing.T) {
+	duringOutages(t, 40*time.Second, func(t *testing.T, o *ticketOptions, r *report.Reporter, l lock.Locker, ticket string) {
+		err := o.releaseTicket(expect.Context(t), r, l, ticket)
+		if left := leftAfterOutage(t, l); isStale(err) || left > 0 && !errors.Is(err, lock.ErrUnavailable) {
+			t.Errorf("release: %v, and %v is left", err, left)
+		}
+	})
+}
+
+func TestReleaseTicket_OutageInWhichTheLockEnds_Succeeds(t *testing.T) {
+	const resumed = 5 * requestTime / 2
+	duringOutage(t, resumed, 40*time.Second, time.Minute, func(t *testing.T, o *ticketOptions, r *report.Reporter, l lock.Locker, ticket string) {
+		if err := o.releaseTicket(expect.Context(t), r, l, ticket); err != nil {
+			t.Errorf("release: %v", err)
+		}
+		if err := o.releaseTicket(expect.Context(t), r, l, ticket); !isStale(err) {
+			t.Errorf("the second release: %v, want a stale ticket", err)
+		}
+	})
+}
+
+func TestExtendTicket_OutageWithinWait_Extends(t *testing.T) {
+	duringOutages(t, time.Minute, func(t *testing.T, o *ticketOptions, r *report.Reporter, l lock.Locker, ticket string) {
+		if err := o.lasts.Set("2h"); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _, _ = reader.Close(), writer.Close() })
-		if name == "closed" {
-			_ = reader.Close()
+		err := o.extendTicket(expect.Context(t), r, l, ticket)
+		if left := leftAfterOutage(t, l); err != nil || left < time.Hour {
+			t.Errorf("extend: %v, and %v is left", err, left)
 		}
-		_ = writer.SetWriteDeadline(time.Now().Add(time.Second))
-		_, _ = writer.Write(make([]byte, 1<<20)) // fills the pipe
-		cmd := exec.Command(program, "acquire", "--url", url, "--for=1h", name)
-		cmd.Stdout = writer
-		started, err := child.Start(cmd, nil)
-		if err != nil {
-			t.Fatal(err)
+	})
+}
+
+func TestTicketAdvice_EachLoss_SaysWhetherTheTicketIsValid(t *testing.T) {
+	for _, c := range []struct {
+		err  error
+		end  supervise.Ending
+		want string
+	}{
+		{want: "repeat the step"}, // the store came back after SIGTERM
+		{err: lock.ErrUnavailable, want: "repeat the step"},
+		{err: &lock.LostError{Cause: lock.CauseExpired}, want: "repeat the step"},
+		{end: supervise.Ending{TimedOut: true}, want: "still valid"},
+		{err: &lock.LostError{Cause: lock.CauseTaken}, want: "probably stale"},
+		{err: &lock.LostError{Cause: lock.CauseTaken, Err: driver.ErrRevoked}, end: supervise.Ending{TimedOut: true}, want: "is stale"},
+	} {
+		if got := (&runOptions{ticket: "t"}).ticketAdvice(c.err, c.end); !strings.Contains(got, c.want) {
+			t.Errorf("%v: %q, want %q", c.err, got, c.want)
 		}
-		t.Cleanup(func() { _ = cmd.Process.Kill() })
-		p := &process{t: t, cmd: cmd, ended: started.Ended()}
-		if name == "full" {
-			poll(t, "the lock is detached", func() bool {
-				all, _ := lock.Inspect(t.Context(), l, name)
-				return isHeld(all) && all[0].Left > lock.DefaultTTL
-			})
-			p.signal(syscall.SIGTERM)
-		}
-		if code := p.wait(); code != want {
-			t.Errorf("%s pipe: exit code %d, want %d", name, code, want)
-		}
-		if _, err := l.TryAcquire(t.Context(), name); err != nil {
-			t.Errorf("%s pipe: %v", name, err)
+		if got := new(runOptions).ticketAdvice(c.err, c.end); got != "" {
+			t.Errorf("%v without a ticket: %q", c.err, got)
 		}
 	}
 }

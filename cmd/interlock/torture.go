@@ -12,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
@@ -55,7 +58,7 @@ func newTorture(code *int) *cobra.Command {
 			if o.URL, err = withoutParams(o.URL, holdParams...); err != nil {
 				return err
 			}
-			o.Logger = newReporter(false, false).logger()
+			o.Logger = report.Text().Logger()
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = rand.Uint64()
 			}
@@ -74,8 +77,8 @@ func newTorture(code *int) *cobra.Command {
 				return misuse{cmd, err}
 			}
 			if err != nil {
-				*code = exitUnavailable
-				defer newReporter(false, false).fail("unavailable", err.Error())
+				*code = exitcode.Unavailable
+				defer report.Text().Fail("unavailable", err.Error())
 			}
 			if r == nil {
 				return nil
@@ -95,8 +98,8 @@ func newTorture(code *int) *cobra.Command {
 				err = errors.Join(draw.Truncate(0), r.WritePage(draw), draw.Close())
 			}
 			if err != nil {
-				*code = exitOS
-				newReporter(false, false).fail("output", err.Error())
+				*code = exitcode.OS
+				report.Text().Fail("output", err.Error())
 			}
 			return nil
 		},
@@ -117,7 +120,7 @@ func newTorture(code *int) *cobra.Command {
 func again(o torture.Options, named bool) string {
 	line := "interlock torture"
 	if named {
-		line += " --url '" + strings.ReplaceAll(shownURL(o.URL), "'", `'\''`) + "'"
+		line += " --url '" + strings.ReplaceAll(redact.URL(o.URL), "'", `'\''`) + "'"
 	}
 	line += fmt.Sprintf(" --for %v --seed %d", o.For, o.Seed)
 	if o.TTL != 0 {

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 )
 
 const watchLong = `Watch polls the lock NAME once a second, and prints changes of holder, renewals and the
@@ -41,7 +43,7 @@ func newWatch(code *int) *cobra.Command {
 					switch {
 					case what == "":
 					case o.json && len(all) == 0:
-						err = json.NewEncoder(out).Encode(entryLine{Name: withoutPassword(args[0]), State: state})
+						err = json.NewEncoder(out).Encode(entryLine{Name: redact.Name(args[0]), State: state})
 					case o.json:
 						err = o.show(out, all)
 					default:
@@ -89,7 +91,7 @@ func change(last, now []lock.Entry, first bool) string {
 	case is.Lost && !was.Lost:
 		return "revoked from " + who + ", whose next renewal will fail"
 	case is.Left > was.Left:
-		return "renewed by " + who + ", expires in " + short(is.Left)
+		return "renewed by " + who + ", expires in " + format.Duration(is.Left)
 	case wait != waited:
 		return "held by " + who + waitingText(wait)
 	}
@@ -100,7 +102,7 @@ func change(last, now []lock.Entry, first bool) string {
 func heldBy(e lock.Entry) string {
 	text := "held by " + ownersOf([]lock.Entry{e})
 	if !e.Since.IsZero() {
-		text += ", requested " + short(time.Since(e.Since)) + " ago"
+		text += ", requested " + format.Duration(time.Since(e.Since)) + " ago"
 	}
 	return text
 }

@@ -1,0 +1,259 @@
+// Package report writes the command's messages to standard error.
+//
+//   - People get single lines, and only if something is wrong or takes long. Programs get each
+//     step as JSON.
+//   - A message shows no password from the arguments.
+//   - The reader may be stuck, and a lock must be renewed and released all the same. So a
+//     command calls [Reporter.LogInBackground] before it takes one. After that, only Skipped,
+//     Warn and Fail may block, and only for people.
+//   - A wait is reported with its reason: at its start, now and then, and at its end.
+package report
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+)
+
+// Options are the flags that affect messages.
+type Options struct {
+	JSON  bool
+	Quiet bool // do not report that the lock is held
+}
+
+// Reporter writes messages. Its fields may be changed only before the first one.
+type Reporter struct {
+	Secrets  redact.Secrets // hidden in messages
+	Warnings io.Writer      // gets the store's warnings, and the reports of waits
+
+	log      *slog.Logger // nil for people
+	quiet    bool
+	terminal bool          // a person is watching
+	outages  chan struct{} // gets a value when the Locker warns about a lock
+
+	lastError atomic.Pointer[string] // why the Locker is retrying an acquisition or a renewal, or nil
+}
+
+// WithLastError adds the store's error to text, if the Locker is retrying after one.
+func (r *Reporter) WithLastError(text string) string {
+	if cause := r.lastError.Load(); cause != nil {
+		return text + "; last error: " + *cause
+	}
+	return text
+}
+
+// Text returns a Reporter for people.
+func Text() *Reporter { return New(Options{}) }
+
+// New returns a Reporter that writes to standard error.
+func New(o Options) *Reporter {
+	r := &Reporter{quiet: o.Quiet, terminal: format.IsTerminal(os.Stderr), Secrets: redact.Arguments, Warnings: os.Stderr, outages: make(chan struct{}, 1)}
+	if o.JSON {
+		r.log = jsonLogger(os.Stderr)
+	}
+	return r
+}
+
+func jsonLogger(w io.Writer) *slog.Logger {
+	return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{
+		Level: slog.LevelDebug,
+		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			switch a.Value.Any().(type) {
+			case string, error:
+				return slog.String(a.Key, redact.Arguments.Hide(a.Value.String()))
+			}
+			return a
+		},
+	}))
+}
+
+// Logger returns the logger for a Locker.
+func (r *Reporter) Logger() *slog.Logger {
+	if r.log != nil {
+		return r.log
+	}
+	return slog.New(warningHandler{slog.DiscardHandler, r.Warnings, r.outages, &r.lastError})
+}
+
+// warningHandler prints a Locker's warnings about its store. It drops those about one
+// lock, whose outcome the command reports itself.
+type warningHandler struct {
+	slog.Handler
+	w         io.Writer
+	outages   chan<- struct{}
+	lastError *atomic.Pointer[string]
+}
+
+func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo
+}
+
+func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
+	parts := []string{strings.TrimPrefix(record.Message, "lock: ")}
+	for a := range record.Attrs {
+		if a.Key == "name" {
+			h.handleLockRecord(record)
+			return nil
+		}
+		if a.Key != "backend" {
+			parts = append(parts, a.Value.String())
+		}
+	}
+	if record.Level < slog.LevelWarn {
+		return nil
+	}
+	_, err := fmt.Fprintln(h.w, "interlock: warning: "+format.OneLine(strings.Join(parts, ": ")))
+	return err
+}
+
+// handleLockRecord notes that the Locker has begun to retry, or has recovered.
+func (h warningHandler) handleLockRecord(record slog.Record) {
+	if record.Level < slog.LevelWarn {
+		h.lastError.Store(nil)
+		return
+	}
+	for a := range record.Attrs {
+		if err, ok := a.Value.Any().(error); ok && errors.Is(err, lock.ErrUnavailable) {
+			h.lastError.Store(new(err.Error()))
+		}
+	}
+	select {
+	case h.outages <- struct{}{}:
+	default:
+	}
+}
+
+// background writes to standard error from a goroutine of its own. Whoever reads the log may
+// be stuck, and the lock must be renewed and freed all the same.
+type background chan logLine
+
+// logLine has a text to write, or a channel to close when all before it is written.
+type logLine struct {
+	text    []byte
+	written chan struct{}
+}
+
+// LogInBackground has r log without a wait, until end is called. That waits a moment for what
+// is not written yet.
+func (r *Reporter) LogInBackground() (end func()) {
+	lines := make(background, 1000)
+	r.Warnings = lines
+	if r.log != nil {
+		r.log = jsonLogger(lines)
+	}
+	ended := make(chan struct{})
+	go func() {
+		for {
+			select {
+			case <-ended:
+				return
+			case line := <-lines:
+				if line.written != nil {
+					close(line.written)
+					continue
+				}
+				_, _ = os.Stderr.Write(line.text)
+			}
+		}
+	}()
+	return sync.OnceFunc(func() {
+		r.Flush(time.Second)
+		close(ended)
+	})
+}
+
+// Flush waits until what was logged in the background is written, but not longer than timeout.
+func (r *Reporter) Flush(timeout time.Duration) {
+	lines, ok := r.Warnings.(background)
+	if !ok {
+		return
+	}
+	written := make(chan struct{})
+	select {
+	case lines <- logLine{written: written}:
+	default: // it is full
+	}
+	select {
+	case <-written:
+	case <-time.After(timeout):
+	}
+}
+
+// Write implements [io.Writer]. If a thousand lines wait, the next ones are dropped.
+func (b background) Write(line []byte) (int, error) {
+	select {
+	case b <- logLine{text: bytes.Clone(line)}:
+	default:
+	}
+	return len(line), nil
+}
+
+// Note logs a step that went well.
+func (r *Reporter) Note(event string, args ...any) {
+	if r.log != nil {
+		r.log.Info(event, args...)
+	}
+}
+
+// Notice reports the state of a job's processes. People get only text, even with --quiet.
+func (r *Reporter) Notice(level slog.Level, event, text string, args ...any) {
+	text = r.Secrets.Hide(text)
+	if r.log != nil {
+		r.log.Log(context.Background(), level, event, append([]any{"message", text}, args...)...)
+		return
+	}
+	fmt.Fprintln(r.Warnings, "interlock: "+text)
+}
+
+// IsQuiet reports whether routine messages are left out. JSON always has them.
+func (r *Reporter) IsQuiet() bool { return r.quiet && r.log == nil }
+
+// progress reports the state of a wait: as text to people, and as an event to programs.
+func (r *Reporter) progress(text, event string, args ...any) {
+	if r.log != nil {
+		r.log.Info(event, args...)
+		return
+	}
+	fmt.Fprintln(r.Warnings, "interlock: "+format.OneLine(r.Secrets.Hide(text)))
+}
+
+// Interrupted logs the signal that has ended a wait, and returns the exit code.
+func (r *Reporter) Interrupted(s os.Signal) int {
+	r.Note("interrupted", "signal", s.String())
+	return exitcode.OfSignal(s)
+}
+
+// Skipped reports why COMMAND is left to another run.
+func (r *Reporter) Skipped(event, text string) {
+	if !r.IsQuiet() {
+		r.Warn(event, text)
+	}
+}
+
+// Warn reports a problem that does not affect the exit code.
+func (r *Reporter) Warn(event, text string) { r.problem(slog.LevelWarn, event, text) }
+
+// Fail reports the problem that decides the exit code.
+func (r *Reporter) Fail(event, text string) { r.problem(slog.LevelError, event, text) }
+
+func (r *Reporter) problem(level slog.Level, event, text string) {
+	text = format.OneLine(r.Secrets.Hide(text))
+	if r.log != nil {
+		r.log.Log(context.Background(), level, event, "error", text)
+		return
+	}
+	fmt.Fprintln(os.Stderr, "interlock: "+text)
+}
