@@ -51,7 +51,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with: {go-version-file: go.mod}
-      - run: go test ./... ./cmd/interlock ./test/sim ./internal/harness/torture
+      - run: go test ./... ./cmd/interlock/... ./test/sim ./internal/harness/torture
 
   lint:
     runs-on: ubuntu-latest

@@ -181,7 +181,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	e.scheme = u.Scheme
 	opts := lockerOptions(u)
 	s, err := open.Open(checkup.ReadOnly(ctx), u)
-	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, lock.ErrUnavailable) && strings.Contains(err.Error(), "is a replica") {
+	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
 		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}}, nil
 	} else if err != nil {
 		return nil, err

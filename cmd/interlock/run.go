@@ -29,6 +29,9 @@ LOCK_PERIOD, and the last success in LOCK_PREVIOUS (RFC 3339; empty if there is 
 Jobs that must not overlap each keep their own NAME, and name a common lock in --lock.
 Losing any lock stops COMMAND. LOCK_NAME and LOCK_TOKEN are those of NAME.
 
+Periods of 1d begin at midnight UTC, and those of 1w on Monday. An expression has five
+fields or is a word such as @daily, and may use L, W and #. Name its zone in CRON_TZ=.
+
 With --ticket, COMMAND runs under the lock of "interlock acquire", which stays afterwards.
 
 If renewals fail, COMMAND gets SIGTERM, then SIGKILL before the lock expires. Killing

@@ -25,6 +25,10 @@ to increment counters. Meanwhile processes are paused and killed, and connection
 reset, delayed and blackholed. Servers are not touched: to test a failover, trigger one
 during the run.
 
+Network faults need a proxy, and are skipped with verified TLS, Unix sockets, Redis
+Cluster and Sentinel. For them, Kubernetes needs a server on 127.0.0.1, S3 an http://
+endpoint, and MongoDB a single host with directConnection=true.
+
 Violations are conflicting holders, a fencing token that did not increase, a lost update
 of a fenced counter, a call that outlived its context, a waiter stuck on a free lock, and
 leaked entries. Each is printed with a minimal history.

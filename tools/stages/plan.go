@@ -12,11 +12,12 @@ func fullTier(targets ...string) []string { return append([]string{"full"}, targ
 
 // Folders.
 const (
-	mainStores = "redis redlock etcd zookeeper postgres "
-	sqlStores  = "mysql test/sqltable "
-	fences     = "fence/... test/fence examples/inventory "
+	mainStores   = "redis redlock etcd zookeeper postgres "
+	sqlStores    = "mysql test/sqltable "
+	fences       = "fence/... test/fence examples/inventory "
+	builtCommand = "cmd/interlock/internal/e2e "
 	// programs start processes or servers in nearly all their tests.
-	programs = "cmd/... storetest/... internal/harness/... test/interop "
+	programs = builtCommand + "cmd/interlock storetest/... internal/harness/... test/interop "
 	// suites have scripts of their own.
 	suites = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
 )
@@ -82,7 +83,7 @@ var plan = []stage{
 	{"acceptance-sample", gateOnly, []step{
 		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
-	{"job-cases", gateOnly, []step{{in: "cmd/interlock", run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
+	{"job-cases", gateOnly, []step{{in: "cmd/interlock " + builtCommand, run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
 	{"last-release", gateOnly, []step{
 		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},
 	}},
@@ -100,7 +101,7 @@ var plan = []stage{
 	{"stall", fullTier(), []step{{in: "test/soak", run: stall, mode: noRace}}},
 	{"long-checks", fullTier(), []step{
 		{in: "...", except: "conformance memory file", run: "^TestConformance", subtests: longChecks, env: longLoops, extra: true},
-		{in: "memory redis cmd/interlock", run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
+		{in: "memory redis " + builtCommand, run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
 	}},
 	{"extra", fullTier(), []step{
 		{in: "...", run: extra, skip: "^TestConformance/" + loadCheck, env: []string{"INTERLOCK_OLD_SERVERS=1"}, extra: true, serial: true},

@@ -18,7 +18,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 )
 
-// fate is what becomes of the processes that COMMAND leaves, in the words of docs/endings.md.
+// fate is what becomes of the processes that COMMAND leaves, in the words of docs/command.md.
 type fate string
 
 const (
@@ -31,7 +31,7 @@ const (
 )
 
 type jobEnding struct {
-	name     string // in docs/endings.md
+	name     string // docs/command.md shows the first ending of each fate
 	end      func(*endingRun)
 	fate     fate
 	code     int
@@ -257,10 +257,15 @@ func TestRun_QuietHidesOnlyDaemons(t *testing.T) {
 }
 
 func TestEndingsPage_MatchesTheTable(t *testing.T) {
-	const path = "../../../../docs/endings.md"
+	const path = "../../../../docs/command.md"
 	var table strings.Builder
 	table.WriteString("| Ending | The job's remaining processes | Exit code |\n|---|---|---|\n")
+	shown := map[fate]bool{}
 	for _, e := range jobEndings {
+		if shown[e.fate] {
+			continue
+		}
+		shown[e.fate] = true
 		fmt.Fprintf(&table, "| %s | %s | %d |\n", e.name, e.fate, e.code)
 	}
 	page, err := os.ReadFile(path)

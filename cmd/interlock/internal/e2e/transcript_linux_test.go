@@ -34,7 +34,7 @@ func (s *shell) record(until string) string {
 	}
 }
 
-// TestSession is the session in docs/operating.md: a job hangs, status shows it, break
+// TestSession is the session in docs/production.md: a job hangs, status shows it, break
 // frees its lock, and the holder is told.
 func TestSession(t *testing.T) {
 	t.Setenv("LOCK_URL", testserver.NeedRedis(t, testserver.RedisOptions{}).URL()+"?prefix="+filepath.Base(t.TempDir())+t.Name()+":")
@@ -62,7 +62,7 @@ func TestSession(t *testing.T) {
 	page += "interlock: " + strings.TrimSuffix(web1.recordAfter("interlock: ", prompt), prompt) + "```\n"
 	web2.expect("the job of web-2 runs")
 
-	path := "../../../../docs/operating.md"
+	path := "../../../../docs/production.md"
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

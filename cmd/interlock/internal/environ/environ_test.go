@@ -17,7 +17,7 @@ func TestStrayParameter_KnowsTheDocumentedOnes(t *testing.T) {
 		t.Fatalf("no pages: %v", err)
 	}
 	tables, names := regexp.MustCompile(`(?mi)^\| parameters? \|.*\n(\|.*\n)+`), regexp.MustCompile("`(\\w+)[=`]")
-	for _, page := range append(pages, "../../../../docs/urls.md") {
+	for _, page := range append(pages, "../../../../docs/start.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 //   - It died of a signal that the others did not get. They get SIGTERM, and then SIGKILL.
 //   - It failed under --once-per. The same: they would overlap the next attempt.
 //
-// docs/endings.md has the table.
+// docs/command.md has the table.
 
 const (
 	// slowExit is how long COMMAND may take to follow a request before that is reported.
