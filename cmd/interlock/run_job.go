@@ -93,7 +93,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 	env, cleanup := environ.ForCommand(h, environ.Stores{URL: o.url, Second: o.second, Export: o.exportURL})
 	j := supervise.Job{
 		Locks: append(lock.Handles{h}, g.others...), OncePer: o.period.IsSet(),
-		Argv: argv, Env: append(env, g.env...), Grace: supervise.Grace(h, locker.Guarantees()), MaxHold: o.maxHold,
+		Argv: argv, Env: append(env, g.env...), Grace: supervise.Grace(h, locker), MaxHold: o.maxHold,
 		Renewed: renewed, Signals: passOn, Report: r,
 	}
 	end := runJob(&j)

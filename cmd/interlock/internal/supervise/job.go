@@ -4,11 +4,11 @@ import (
 	"context"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
 // Job is a command that runs under one or more locks.
@@ -84,16 +84,16 @@ const (
 )
 
 // Grace returns the time from SIGTERM to SIGKILL for a job under h.
-func Grace(h *lock.Handle, g lock.Guarantees) time.Duration { return killGrace(confirmedTTL(h, g)) }
+func Grace(h *lock.Handle, l lock.Locker) time.Duration { return killGrace(confirmedTTL(h, l)) }
 
 // killGrace returns the time from SIGTERM to SIGKILL, for a TTL or for --max-hold.
 func killGrace(d time.Duration) time.Duration { return min(d/4, MaxKillGrace) }
 
 // confirmedTTL returns how much time a renewal typically confirms. On ZooKeeper it proves a
 // request that is about three ticks old, and the shortest TTL is six ticks or more.
-func confirmedTTL(h *lock.Handle, g lock.Guarantees) time.Duration {
-	if slices.Contains(strings.Split(g.Backend, "+"), "zookeeper") { // also as one of two stores
-		return h.TTL() - g.MinTTL/2
+func confirmedTTL(h *lock.Handle, l lock.Locker) time.Duration {
+	if optional.UsesBackend(l, "zookeeper") {
+		return h.TTL() - l.Guarantees().MinTTL/2
 	}
 	return h.TTL()
 }
