@@ -15,7 +15,7 @@
 // To use your own client, call [New].
 //
 // A lock can have two holders, and tokens can go backwards, after a snapshot is restored or most
-// members lose their disks. Set token_base to the highest token in your storage before you go on.
+// members lose their disks. Set token_base well above your storage's highest token before you go on.
 // Enable auto-compaction on the servers, or every acquisition takes space for ever.
 //
 // # URL

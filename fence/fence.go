@@ -178,7 +178,8 @@ func (d SQL) Check(ctx context.Context, tx *sql.Tx, resource string, token lock.
 //
 // Pass a transaction of sqlx or bun as it is, not inside a type of your own. bun's pgdriver
 // ignores a cancelled ctx, and gives up on a statement after 10 s. So give ctx a deadline, and
-// set read_timeout above the longest wait for another holder.
+// set read_timeout above the longest wait for another holder. bun's query hooks do not see the
+// fence's statements.
 func (d SQL) CheckTx(ctx context.Context, tx Tx, resource string, token lock.Token) error {
 	return d.check(ctx, tx, fencing.Transferable, resource, token)
 }
