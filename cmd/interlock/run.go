@@ -31,8 +31,13 @@ Losing any lock stops COMMAND. LOCK_NAME and LOCK_TOKEN are those of NAME.
 
 Periods of 1d begin at midnight UTC, and those of 1w on Monday. An expression has five
 fields or is a word such as @daily, and may use L, W and #. Name its zone in CRON_TZ=.
+After --rerun of an old period, LOCK_PREVIOUS may be later than LOCK_PERIOD.
 
 With --ticket, COMMAND runs under the lock of "interlock acquire", which stays afterwards.
+COMMAND cannot extend or release its own ticket.
+
+If the store does not answer, run can take longer than --wait: connecting and the first
+request may take 30s each.
 
 If renewals fail, COMMAND gets SIGTERM, then SIGKILL before the lock expires. Killing
 interlock kills COMMAND. Suspending it (Ctrl-Z) kills COMMAND within one TTL, except
