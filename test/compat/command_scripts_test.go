@@ -102,10 +102,6 @@ var uses = map[string]string{
 		run --ticket $TICKET -- $JOB hold &
 		run --json --ticket $TICKET --wait 0s -E 9 -- $JOB
 		release --json --wait 0s $TICKET`,
-	"ticket-as-name": `
-		acquire --for 1h a
-		run $TICKET -- $JOB
-		status $TICKET`,
 	"readers": `
 		run --shared --owner me a -- $JOB hold &
 		run --json -s a -- $JOB
@@ -125,10 +121,10 @@ var uses = map[string]string{
 		status --json --second-url $URL/1 b
 		list --json --second-url $URL/1
 		watch --json --second-url $URL/1 b`,
-	"tickets-in-move": `
-		LOCK_SECOND_URL=$URL/1 acquire --second-url= --for 1h a
-		LOCK_SECOND_URL=$URL/1 extend --second-url= --for 2h $TICKET
-		LOCK_SECOND_URL=$URL/1 release --second-url= $TICKET`,
+	"tickets-without-move": `
+		acquire --second-url= --for 1h a
+		extend --second-url= --for 2h $TICKET
+		release --second-url= $TICKET`,
 	"wrong-password": `
 		run --json --url redis://app:wrong@$ADDR a -- $JOB
 		status --json --url redis://app:wrong@$ADDR a`,
@@ -141,6 +137,12 @@ var uses = map[string]string{
 	"torture": `
 		torture --json --url $URL --seed 1 --for 1s --ttl 3s --html page.html`,
 }
+
+// ticketAsName was accepted only by 7dfccdb.
+const ticketAsName = `
+	acquire --for 1h a
+	run $TICKET -- $JOB
+	status $TICKET`
 
 // named gives the name $VALUE to each subcommand that takes one.
 const named = `
@@ -226,6 +228,7 @@ func writtenScripts() (scripts []script) {
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
 		scripts = append(scripts, script{name: name, lines: way{}.apply(uses[name]), valid: true})
 	}
+	scripts = append(scripts, script{name: "ticket-as-name", lines: way{}.apply(ticketAsName)})
 	for _, c := range crosses {
 		if *sample {
 			c.values, c.ways = c.values[:2], c.ways[:1]
