@@ -148,7 +148,7 @@ func (w *waiter) run() {
 	if w.awaitLocalHolder(seen) && w.tryOnce() {
 		return
 	}
-	p := poller{waiter: w, seen: seen, hurry: true}
+	p := &poller{waiter: w, seen: seen, hurry: true}
 	for {
 		s := p.pollUntilSession()
 		if s == nil {
@@ -156,7 +156,7 @@ func (w *waiter) run() {
 		}
 		a := attempt{waiter: w, s: s, seen: seen}
 		a.run()
-		p = poller{waiter: w, seen: seen, yields: true}
+		p = &poller{waiter: w, seen: seen, yields: true}
 	}
 }
 
