@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"iter"
 	"reflect"
 	"sync"
 	"sync/atomic"
@@ -75,7 +76,7 @@ func (ws *watches) stream(c *Client) *watchStream {
 	slow := ws.timeout(c) + 2*ws.pause
 	c.bg.Go(func() { // an endless watch keeps the stream open
 		defer ws.opensWithin(slow, s, &s.open).Stop()
-		for res := range s.watcher.Watch(s.ctx, c.prefix, clientv3.WithCreatedNotify()) {
+		for res := range s.responses(s.ctx, c.prefix, clientv3.WithCreatedNotify()) {
 			if res.Created && !res.Canceled {
 				s.open.Store(true)
 				ws.mu.Lock()
@@ -90,12 +91,30 @@ func (ws *watches) stream(c *Client) *watchStream {
 	return s
 }
 
+// responses yields those of one watch, until it or ctx ends. The client can deadlock if a stream ends
+// just after the server has refused a watch, as for an expired login. It then leaves a channel open.
+func (s *watchStream) responses(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[*clientv3.WatchResponse] {
+	return func(yield func(*clientv3.WatchResponse) bool) {
+		watch := s.watcher.Watch(ctx, key, opts...)
+		for {
+			select {
+			case res, open := <-watch:
+				if !open || !yield(&res) {
+					return
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
 // newWatcher returns a Watcher for the stream of ctx, and a function that closes the stream. The
 // client leaves it open if its last watch is cancelled before the server has created it.
 func (c *Client) newWatcher(ctx context.Context) (clientv3.Watcher, func()) {
 	if c.client.ActiveConnection() != nil {
 		if w := clientv3.NewWatcher(c.client); reflect.TypeOf(w) == reflect.TypeOf(c.client.Watcher) {
-			return w, func() { _ = w.Close() }
+			return w, func() { go w.Close() } //nolint:errcheck // it may never return: see responses
 		}
 	}
 	// A wrapper, such as a namespace, can be neither copied nor closed. So a last watch is
@@ -164,7 +183,7 @@ func (c *Client) WatchDelete(keys Range, seen int64) *Watch {
 		if keys.End != "" {
 			opts = append(opts, clientv3.WithRange(keys.End))
 		}
-		for res := range s.watcher.Watch(ctx, keys.Key, opts...) {
+		for res := range s.responses(ctx, keys.Key, opts...) {
 			switch {
 			case len(res.Events) > 0:
 				w.deleted.Store(true)
@@ -246,7 +265,7 @@ func (c *Client) WatchChanges(ctx context.Context, keys Range, changed func()) e
 		defer c.watches.opensWithin(c.watches.timeout(c), s, &open).Stop()
 	}
 	var err error
-	for res := range s.watcher.Watch(watchCtx, keys.Key, clientv3.WithRange(keys.End), clientv3.WithCreatedNotify()) {
+	for res := range s.responses(watchCtx, keys.Key, clientv3.WithRange(keys.End), clientv3.WithCreatedNotify()) {
 		if err = res.Err(); err != nil {
 			break
 		}
