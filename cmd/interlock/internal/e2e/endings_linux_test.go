@@ -125,8 +125,10 @@ const (
 
 // TestRun_Endings runs each ending with each leftover. The settings take turns, so that
 // each meets every ending and every leftover; INTERLOCK_LONG=1 runs all combinations.
+//
+// It is not parallel. Linux divides the processors among sessions first, and each run has its own,
+// so the processes of other tests would stall for longer than their TTLs.
 func TestRun_Endings(t *testing.T) {
-	t.Parallel()
 	var all sync.WaitGroup
 	places := make(chan struct{}, 24) // the runs mostly sleep, so -parallel would be too few
 	for i, e := range jobEndings {
