@@ -71,7 +71,7 @@ type session struct {
 	changed      signal                // wakes waitUntil
 	state        sessionState          // (advanceLocked)
 	cause        error                 // why it ended; nil until then (stopAs)
-	pipeline     []*exchange           // those without an answer, in order (send, probeIfOverdue, finish)
+	pipeline     []*exchange           // those without an answer, in order (send, probeIfUnanswered, finish)
 	answered     uint64                // how many exchanges have left the pipeline (finish)
 	confirmed    driver.Instant        // when the last answered statement with a sessionGuard was sent (finish)
 	locks        map[int64]*claimState // the claims that are at the server, by number; readers of one lock are a chain (setPhase)

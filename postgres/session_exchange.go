@@ -18,7 +18,7 @@ type exchange struct {
 	invalid error        // why one could not be encoded
 	parsed  []string     // names of statements that the server prepares first
 	guarded bool         // it checks the session's mark, and has no rows if that is wrong
-	probe   bool         // it has no statement: see probeIfOverdue
+	probe   bool         // it has no statement: see probeIfUnanswered
 	params  [][]byte     // of the next statement; the first is the mark
 	text    []byte       // of the parameters
 	bind    pgproto3.Bind

@@ -152,10 +152,10 @@ func (s *session) send(size int, blockTimeout time.Duration, onReply replyHandle
 	return number
 }
 
-// probeIfOverdue sends an empty exchange if a session with locks has waited maxTick for an answer.
+// probeIfUnanswered sends an empty exchange if a session with locks still waits for that of number.
 // A firewall that has dropped the connection, and the answer with it, resets it only when more
 // data comes; and the unanswered statement may be the ping.
-func (s *session) probeIfOverdue() {
+func (s *session) probeIfUnanswered(number uint64) {
 	probe := &exchange{probe: true}
 	request, err := probe.seal()
 	if !s.writeMu.TryLock() { // more data is on its way
@@ -163,7 +163,7 @@ func (s *session) probeIfOverdue() {
 	}
 	s.mu.Lock()
 	last := len(s.pipeline) - 1
-	due := s.holders > 0 && last >= 0 && !isRecent(s.pipeline[0].sent, maxTick) && !s.pipeline[last].probe
+	due := s.holders > 0 && s.answered < number && !s.pipeline[last].probe
 	if due {
 		s.pipeline = append(s.pipeline, probe)
 	}

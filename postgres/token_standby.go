@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/outlive"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
@@ -38,6 +39,9 @@ type syncCommit struct {
 	err    error
 }
 
+// unlockGrace lets a nearby server confirm an unlock before a call returns whose ctx has ended.
+const unlockGrace = 25 * time.Millisecond
+
 var errStandby = fmt.Errorf("%w: timeout replicating the fencing token to the synchronous standby", driver.ErrUnavailable)
 
 // awaitTokens waits until the standby has the tokens of claims. If it does not answer, secure
@@ -60,6 +64,8 @@ func (y *standby) awaitTokens(ctx context.Context, claims []*driver.Claim) {
 	if err == nil {
 		return
 	}
+	ctx, cancel := outlive.By(ctx, unlockGrace)
+	defer cancel()
 	s.do(ctx, free)
 	for i, c := range claims {
 		c.Answer = driver.Answer{State: free[i].State, Err: err}
