@@ -78,8 +78,10 @@ var ErrMissed = jobrun.ErrMissed
 //
 // If fn returns nil the period has succeeded, so a function that stops early must return an
 // error. Do then writes the record. It tries for as long as it holds the lock, and for at least
-// 30 s, but only for 5 s after ctx has ended. It returns ErrNotRecorded if that fails. If the
-// lock was lost meanwhile, the record is written too, and the error is lock.ErrLost.
+// 30 s, but only for 5 s after ctx has ended. It returns ErrNotRecorded if that fails.
+//
+// If a lock was lost meanwhile, the result matches lock.ErrLost, as that of lock.Do does. A success
+// is still recorded then, so [Last] tells whether the period is done.
 func Do(ctx context.Context, l lock.Locker, name string, scheduled time.Time, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
 	return do(ctx, jobrun.Job{Locker: l, Name: name, Scheduled: scheduled, Wait: true}, fn, opts)
 }

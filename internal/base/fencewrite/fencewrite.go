@@ -21,7 +21,7 @@ func Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // Unconfirmed wraps the error of a write to which no answer came.
 func Unconfirmed(resource string, err error) error {
-	if errors.Is(err, context.Canceled) { // which lock.Do would take for a write that the lock's end prevented
+	if errors.Is(err, context.Canceled) { // which a fenced Do would take for a write that the lock's end prevented
 		return fmt.Errorf("fence %q: %w: %v", resource, ErrUnconfirmed, err)
 	}
 	return fmt.Errorf("fence %q: %w: %w", resource, ErrUnconfirmed, err)
