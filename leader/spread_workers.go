@@ -123,7 +123,7 @@ func (ws *workers) call(ctx context.Context, w *worker, h *lock.Handle) {
 		}
 	})()
 	token, _ := h.Token()
-	if err := ws.work(ctx, w.name, Term{Token: token}); err != nil && h.Err() == nil && !isEndOf(ctx, err) {
+	if err := ws.work(ctx, w.name, Term{Token: token}); isFailure(ctx, h, err) {
 		ws.log.ErrorContext(ctx, "leader: work failed", "name", w.name, "err", err)
 	}
 }
