@@ -25,6 +25,9 @@
 //     "error";
 //   - interlock.cause, which is "expired", "taken", "session ended" or "max hold".
 //
+// A wait that its caller cancels is "held" if another has the lock, "unavailable" if the store has
+// failed or has been silent for 3 s, and "canceled" otherwise.
+//
 // [ObserveJobs] adds a gauge with the last success of scheduled jobs.
 //
 // The [guide] says what to watch, and links to an example with Prometheus and Grafana.
@@ -34,6 +37,9 @@
 // "lock wait" and "lock hold" are children of the span in Acquire's ctx. They have the
 // lock's name, and its token if there is one. A hold's span is reported when the hold has
 // ended.
+//
+// If you instrument the store's client too, as with redisotel, its spans are children of the
+// caller's span. Background renewals, and batches that serve several callers, begin their own traces.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/production.md#what-to-watch
 package lockotel
@@ -52,6 +58,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/engine/fault"
 )
 
 const scope = "github.com/interlock-go/lock/lockotel"
@@ -112,7 +119,7 @@ func (ob *observer) observe(ctx context.Context, e lock.Event) {
 		all = append(all, attribute.String("interlock.class", ob.class(e.Name)))
 	}
 	set := attribute.NewSet(all...)
-	lockIs, ended := metric.WithAttributeSet(set), metric.WithAttributes(attribute.String("interlock.outcome", outcomeOf(e.Err)))
+	lockIs, ended := metric.WithAttributeSet(set), metric.WithAttributes(attribute.String("interlock.outcome", outcomeOf(e)))
 	switch e.Kind {
 	case lock.EventCall:
 		ob.waiters.Add(ctx, 1, lockIs)
@@ -164,10 +171,12 @@ var causes = map[lock.LossCause]metric.MeasurementOption{
 	lock.CauseSessionEnded: causeIs("session ended"), lock.CauseMaxHold: causeIs("max hold"),
 }
 
-func outcomeOf(err error) string {
-	switch {
+func outcomeOf(e lock.Event) string {
+	switch err := e.Err; {
 	case err == nil:
 		return "ok"
+	case e.Kind == lock.EventWait && leftBeforeReply(e):
+		return "canceled"
 	case errors.Is(err, lock.ErrLost):
 		return "lost"
 	case errors.Is(err, lock.ErrHeld):
@@ -180,16 +189,30 @@ func outcomeOf(err error) string {
 	return "error"
 }
 
+// A store that has not answered counts as unavailable if a caller cancels after minCanceledWait, or
+// if its deadline passes after minDeadlineWait. An earlier deadline was used up before the call.
+const (
+	minCanceledWait = 3 * time.Second
+	minDeadlineWait = 10 * time.Millisecond
+)
+
+// leftBeforeReply reports whether a wait ended without a sign of an outage. Its error matches
+// lock.ErrUnavailable all the same.
+func leftBeforeReply(e lock.Event) bool {
+	return errors.Is(e.Err, fault.ErrNoAnswer) &&
+		(errors.Is(e.Err, context.Canceled) && e.Took < minCanceledWait || errors.Is(e.Err, context.DeadlineExceeded) && e.Took < minDeadlineWait)
+}
+
 // span records a wait or a hold that has just ended.
 func (ob *observer) span(ctx context.Context, name string, e lock.Event) {
 	now := time.Now()
 	_, span := ob.tracer.Start(ctx, name, trace.WithTimestamp(now.Add(-e.Took)), trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
-		attribute.String("interlock.backend", e.Backend), attribute.String("interlock.name", e.Name), attribute.String("interlock.outcome", outcomeOf(e.Err)),
+		attribute.String("interlock.backend", e.Backend), attribute.String("interlock.name", e.Name), attribute.String("interlock.outcome", outcomeOf(e)),
 	))
 	if e.Token > 0 {
 		span.SetAttributes(attribute.Int64("interlock.token", int64(e.Token)))
 	}
-	if e.Err != nil && !errors.Is(e.Err, lock.ErrHeld) { // a held lock is not an error
+	if e.Err != nil && !errors.Is(e.Err, lock.ErrHeld) && outcomeOf(e) != "canceled" { // neither is a fault
 		span.SetStatus(codes.Error, e.Err.Error())
 	}
 	span.End(trace.WithTimestamp(now))
