@@ -20,7 +20,7 @@ var lifeChecks = []Check{
 	},
 	{
 		Name: "do-tells-loss", needs: []string{needSteal},
-		Rule: "The ctx of Do's function ends when the lock is lost. Do then returns ErrLost, unless the function returned an error.",
+		Rule: "The ctx of Do's function ends when the lock is lost. Do then returns ErrLost, and the function's error if there is one.",
 		run:  doTellsLoss,
 	},
 	{
@@ -140,11 +140,9 @@ func doTellsLoss(ctx context.Context, t *T) error {
 			t.wantLost(context.Cause(fctx), name)
 			return returned
 		}, lock.TTL(ttl))
-		if returned != nil && err != returned { //nolint:errorlint // it must be the very error
-			return fmt.Errorf("Do returned %#v, want its function's error as it is", err)
-		}
-		if returned == nil {
-			t.wantIs("Do whose lock was lost under it", err, lock.ErrLost)
+		t.wantIs("Do whose lock was lost under it", err, lock.ErrLost)
+		if returned != nil {
+			t.wantIs("Do whose function failed after the loss", err, returned)
 		}
 	}
 	return nil

@@ -290,7 +290,7 @@ func TestSecondURL_CloseWhileWorkRuns_LeavesBothLocksToExpire(t *testing.T) {
 		l := openURLs(t, oldURL, newURL)
 		take(t, l, "idle")
 		_ = lock.Do(expect.Context(t), l, "n", func(context.Context, *lock.Handle) error {
-			wantError(t, l.Close(), lock.ErrUnavailable, "1 locks were not freed")
+			wantError(t, l.Close(), lock.ErrUnavailable, `could not free "n"`)
 			time.Sleep(10 * time.Second)
 			for _, s := range []*server{old, next} {
 				if !s.isHeld(t, "n") || s.isHeld(t, "idle") {

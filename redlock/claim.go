@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ctxvalues"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -19,6 +20,8 @@ type claimState struct {
 	shared    bool // it is a reader
 	id, owner string
 	arrival   int64 // when it first asked: see clocks.now. The first to come has precedence
+
+	values ctxvalues.Source // of the call that frees it, for the sweepers
 
 	resumed       bool           // Resume made it, so it may be dropped without a Free
 	detachedUntil driver.Instant // if resumed: when the lock was to expire on a majority

@@ -116,7 +116,7 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 // execTimed sends a request for locks. It waits for a connection until wanted ends, and from then
 // on for NodeTimeout. The server does not carry out the request after that.
 func (n *node) execTimed(wanted context.Context, t *conditions, operations []operation) ([]any, error) {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.WithoutCancel(wanted))
 	defer cancel()
 	timeout, stop := n.s.o.NodeTimeout, context.AfterFunc(wanted, cancel)
 	t.written = func() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ctxvalues"
 )
 
 // poll calls ask for all servers at once. It returns when decided says that the missing
@@ -43,7 +44,9 @@ func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func()
 // roundTimeout, or minorityWait after the result is decided or settled: the other servers should
 // get the request too.
 func (s *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i int), decided func() (decided, settled bool)) (early bool) {
-	wanted, cancel := context.WithCancel(s.life)
+	life := ctxvalues.With(s.life, ctx)
+	defer life.Source.Detach()
+	wanted, cancel := context.WithCancel(life)
 	timer := time.AfterFunc(s.roundTimeout(), cancel)
 	var finished atomic.Int32
 	finish := func() {

@@ -14,6 +14,7 @@ func (s *store) release(ctx context.Context, claims []*driver.Claim) {
 	states := make([]*claimState, len(claims))
 	for k, c := range claims {
 		states[k] = s.stateOf(c)
+		states[k].values.Attach(ctx)
 		states[k].end()
 	}
 	for _, n := range s.nodes {
@@ -24,6 +25,7 @@ func (s *store) release(ctx context.Context, claims []*driver.Claim) {
 		case <-states[k].gone:
 		case <-ctx.Done():
 		}
+		states[k].values.Detach()
 		if c.Answer = states[k].freeAnswer(); c.State == driver.Unknown && ctx.Err() != nil {
 			c.Err = ctx.Err() // the servers may be well
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/ctxvalues"
 	"github.com/interlock-go/lock/internal/base/rtt"
 )
 
@@ -224,7 +225,7 @@ func (n *node) release(ctx context.Context, states []*claimState) (again []*clai
 		t = pastDeadline
 	}
 	began := time.Now()
-	answers, clock, err := n.exec(ctx, t, operations)
+	answers, clock, err := n.exec(ctxvalues.Context{Context: ctx, Source: &asked[0].values}, t, operations)
 	if err == nil {
 		n.sweeper.rtt.Observe(time.Since(began))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ctxvalues"
 )
 
 // renewal collects the answers to a call that renews locks, or keeps them until Keep has
@@ -51,8 +52,10 @@ func (s *store) runRenewal(ctx context.Context, claims []*driver.Claim) *renewal
 		r.asked[k] = renewed{h: s.stateOf(c), op: op, ms: ttl.Milliseconds()}
 		shortest = min(shortest, c.TTL)
 	}
+	life := ctxvalues.With(s.life, ctx)
+	defer life.Source.Detach()
 	// Wait longer than for a Take: a late answer may still save the lock.
-	bound, cancel := context.WithTimeout(s.life, max(s.o.NodeTimeout, shortest/3))
+	bound, cancel := context.WithTimeout(life, max(s.o.NodeTimeout, shortest/3))
 	context.AfterFunc(bound, cancel)
 	s.poll(ctx, bound, func(i int) { r.ask(bound, i) }, r.decided)
 	r.close(claims)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ctxvalues"
 )
 
 // ErrStuck says that a call did not return although its time was over.
@@ -49,15 +50,15 @@ type Request struct {
 	Timeout time.Duration       // how long its call may last. Of several in one call, the longest counts
 	OnDone  func(*driver.Claim) // for Send: called once, with Claim and its Answer. It must not block. See watch for calls that are stuck
 	Owner   any                 // for Do: passed to orphan if the caller has left
+	Values  ctxvalues.Source    // for a call that has no other claim. Do attaches its ctx
 
-	ctx              context.Context // for its values
-	left             bool            // the caller no longer waits; guarded by lane.mu
-	queued           bool            // it waits for a call; guarded by lane.mu, as are the links
-	queue            *queue          // where it waits
-	name             string          // of Claim, which only the store may read during a call
-	next, nextOfName *Request        // see queue
-	done             chan error      // nil for Send
-	first            inlineCall      // memory for DoInline, which is usually called once
+	left             bool       // the caller no longer waits; guarded by lane.mu
+	queued           bool       // it waits for a call; guarded by lane.mu, as are the links
+	queue            *queue     // where it waits
+	name             string     // of Claim, which only the store may read during a call
+	next, nextOfName *Request   // see queue
+	done             chan error // nil for Send
+	first            inlineCall // memory for DoInline, which is usually called once
 }
 
 // Limit bounds the calls in flight to one server.

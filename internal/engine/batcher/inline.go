@@ -48,9 +48,10 @@ type inlineCall struct {
 
 	claims [1]*driver.Claim
 
-	mu     sync.Mutex
-	full   context.Context
-	cancel context.CancelFunc
+	mu       sync.Mutex
+	full     context.Context
+	cancel   context.CancelFunc
+	returned bool // the caller may reuse its Context: see package ctxvalues
 }
 
 func (c *inlineCall) Deadline() (time.Time, bool) {
@@ -91,7 +92,10 @@ func (c *inlineCall) Done() <-chan struct{} {
 func (c *inlineCall) Value(key any) any {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.full != nil {
+	switch {
+	case c.returned:
+		return nil
+	case c.full != nil:
 		return c.full.Value(key)
 	}
 	return c.Context.Value(key)
@@ -101,6 +105,7 @@ func (c *inlineCall) Value(key any) any {
 func (c *inlineCall) over() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.returned = true
 	if c.full == nil {
 		c.full = ended
 	} else {

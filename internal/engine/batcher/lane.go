@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ctxvalues"
 	"github.com/interlock-go/lock/internal/base/rtt"
 	"github.com/interlock-go/lock/internal/base/workerpool"
 )
@@ -106,7 +107,9 @@ func (b *lane) do(ctx, quit context.Context, r *Request) error {
 	if b.doInline(ctx, quit, r) {
 		return nil
 	}
-	r.ctx, r.done = ctx, b.dones.Get().(chan error)
+	r.Values.Attach(ctx)
+	defer r.Values.Detach()
+	r.done = b.dones.Get().(chan error)
 	b.send(r)
 	var err error
 	select {
@@ -162,6 +165,7 @@ type call struct {
 	alone    struct {  // memory for a call with one request, as most are
 		request [1]*Request
 		claim   [1]*driver.Claim
+		ctx     ctxvalues.Context
 	}
 }
 
@@ -224,8 +228,9 @@ func (b *lane) startBatch(c *call) {
 	}
 	c.began, c.renews = time.Now(), c.requests[0].Claim.Op == driver.Renew
 	c.ctx, c.end = b.bound(c.began, within)
-	if len(c.requests) == 1 && c.requests[0].ctx != nil {
-		c.ctx = withValues{c.ctx, c.requests[0].ctx}
+	if len(c.requests) == 1 {
+		c.alone.ctx = ctxvalues.Context{Context: c.ctx, Source: &c.requests[0].Values}
+		c.ctx = &c.alone.ctx
 	}
 	b.inFlight = append(b.inFlight, c)
 	b.busy.Store(true)
@@ -371,17 +376,4 @@ func (b *lane) watch() {
 			r.OnDone(&driver.Claim{Sent: driver.Now(), Answer: driver.Answer{Err: ErrStuck}})
 		}
 	}
-}
-
-// withValues has the end of one Context and the values of another.
-type withValues struct {
-	context.Context
-	values context.Context
-}
-
-func (c withValues) Value(key any) any {
-	if v := c.Context.Value(key); v != nil { // package context finds its own Contexts this way
-		return v
-	}
-	return c.values.Value(key)
 }
