@@ -39,6 +39,28 @@ type conn struct {
 	opened   driver.Instant
 	slow     bool // see slowDial
 	readOnly bool
+
+	// prepare sets these: see session.
+	timeout time.Duration
+	mark    string
+}
+
+// prepare makes c ready for a session with this timeout, unless it is.
+func (c *conn) prepare(ctx context.Context, timeout time.Duration) error {
+	if c.timeout == timeout {
+		return nil
+	}
+	mark := newMark()
+	if err := c.checkLocks(ctx, mark, timeout); err != nil {
+		return err
+	}
+	c.timeout, c.mark = timeout, mark
+	return nil
+}
+
+// spareLeft returns how much longer c may be the spare. That ends well before its timeout.
+func (c *conn) spareLeft() time.Duration {
+	return c.opened.Add(min(maxIdle, cmp.Or(c.timeout/2, maxIdle))).Left(driver.Now())
 }
 
 // unsafeVariable matches the session variables that can change the bytes of a lock's name or
@@ -161,7 +183,7 @@ func (s *Store) getConn(ctx context.Context, progress func()) (*conn, error) {
 		select {
 		case <-c.raw.done:
 		default:
-			if driver.Now().Sub(c.opened) < maxIdle && !dialer.Moved(c.raw.Conn) {
+			if c.spareLeft() > 0 && !dialer.Moved(c.raw.Conn) {
 				progress()
 				return c, nil
 			}
@@ -185,11 +207,13 @@ func (s *Store) withConn(ctx context.Context, use func(*conn) error) error {
 	if err != nil {
 		return err
 	}
-	if err = use(c); err != nil || !s.spare.CompareAndSwap(nil, c) {
+	err = use(c)
+	left := c.spareLeft() // before another goroutine can take c
+	if err != nil || !s.spare.CompareAndSwap(nil, c) {
 		c.close()
 		return err
 	}
-	kept, cancel := context.WithTimeout(s.life, c.opened.Add(maxIdle).Left(driver.Now()))
+	kept, cancel := context.WithTimeout(s.life, left)
 	context.AfterFunc(kept, func() {
 		cancel()
 		if s.spare.CompareAndSwap(c, nil) {
@@ -218,6 +242,8 @@ func (s *Store) session(timeout time.Duration) *session {
 }
 
 func (s *session) connect(store *Store) (err error) {
+	store.dials.BeginDial()
+	defer store.dials.EndDial()
 	s.conn, err = store.getConn(s.ctx, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -226,11 +252,11 @@ func (s *session) connect(store *Store) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := s.conn.checkLocks(s.ctx, s.mark, s.timeout); err != nil {
+	if err := s.conn.prepare(s.ctx, s.timeout); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.busy = false
+	s.mark, s.busy = s.conn.mark, false
 	return nil
 }

@@ -42,6 +42,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit"
 )
 
@@ -58,11 +59,11 @@ type Options struct {
 // It ignores ReadTimeout, WriteTimeout, MaxAllowedPacket and those Params that could end or
 // rename locks: character sets, statement and connection timeouts, and sql_select_limit.
 func New(ctx context.Context, config *client.Config, opts ...lock.SetupOption) (lock.Locker, error) {
-	s, err := newStore(ctx, config, Options{})
+	s, err := newStore(warmup.With(ctx, opts), config, Options{})
 	if err != nil {
 		return nil, err
 	}
-	return storekit.NewLocker(s, opts)
+	return storekit.NewLocker(lockerStore{s}, opts)
 }
 
 // NewBackend returns the store that [New] uses, with options, for [lock.New].

@@ -50,7 +50,7 @@ const (
 func newSession(store *Store, timeout time.Duration) *session {
 	now := driver.Now()
 	s := &session{
-		began: now, timeout: timeout, mark: newMark(), turn: make(chan struct{}, 1), unreserve: make(chan struct{}, 1),
+		began: now, timeout: timeout, turn: make(chan struct{}, 1), unreserve: make(chan struct{}, 1),
 		lastSent: now, used: now, busy: true, dialing: true, locks: make(map[string]*claimState), waiters: make(map[string]*waiter),
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())

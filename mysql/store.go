@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
@@ -24,6 +25,7 @@ import (
 type Store struct {
 	config  *client.Config
 	dialer  *dialer.Dialer
+	dials   warmup.Dials
 	prefix  string
 	slots   slot.Numbered
 	spare   atomic.Pointer[conn] // see withConn
@@ -34,6 +36,14 @@ type Store struct {
 	mu       sync.Mutex
 	sessions map[time.Duration]*session // those that take new locks, by their timeout
 }
+
+// lockerStore gives a Locker the methods that Store does not export.
+type lockerStore struct{ *Store }
+
+// WasConnecting implements [warmup.Reporter].
+func (s lockerStore) WasConnecting(d time.Duration) bool { return s.dials.WasConnecting(d) }
+
+const minTTL, maxTTL = time.Second, 24 * time.Hour
 
 func newStore(ctx context.Context, config *client.Config, o Options) (*Store, error) {
 	if ctx == nil || config == nil {
@@ -49,7 +59,13 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 		if c.readOnly && checkup.IsReadOnly(ctx) {
 			return nil // Checkup reports it
 		}
-		return c.checkLocks(ctx, newMark(), time.Minute)
+		if ttl := warmup.TTL(ctx, minTTL, maxTTL); ttl > 0 {
+			err := c.prepare(ctx, ttl)
+			if err == nil || !errors.Is(err, errLockSemantics) && errclass.MySQLNumber(err) == 0 { // else the server may refuse only this timeout
+				return err
+			}
+		}
+		return c.prepare(ctx, time.Minute)
 	})
 	if err != nil {
 		return nil, errors.Join(errclass.Classify(err, isSetupMistake), s.Close())
@@ -65,7 +81,7 @@ const batchSize = 64
 func (s *Store) Traits() driver.Traits {
 	return driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "mysql", Ends: driver.EndsClock,
-		MinTTL: time.Second, MaxTTL: 24 * time.Hour,
+		MinTTL: minTTL, MaxTTL: maxTTL,
 		Survives: driver.FaultClock, Slots: true, NumberedSlots: true,
 	}, Tied: true, Slack: 50 * time.Millisecond, TTLStep: time.Second, Prompt: true, Batch: batchSize, Calls: 1}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 )
 
@@ -23,7 +24,14 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	return NewBackend(ctx, config, o)
+	s, err := newStore(ctx, config, o)
+	if err != nil {
+		return nil, err
+	}
+	if warmup.IsForLocker(ctx) {
+		return lockerStore{s}, nil
+	}
+	return s, nil
 }
 
 // sessionVariables are the system variables that a URL may set. The driver takes every unknown

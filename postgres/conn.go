@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
@@ -38,7 +39,7 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 		_ = s.conn.Close()
 		return nil, fmt.Errorf("%w: the server's guarantees are weaker than at Open: check idle_session_timeout, fsync and access to the WAL functions", driver.ErrUnsupported)
 	}
-	if st.opened {
+	if st.opened || warmup.TTL(ctx, minTTL, maxTTL) > 0 {
 		st.pool.measureRoom(ctx, s.pg, s.pooled)
 	}
 	hijacked, err := s.pg.Hijack() // session_reader.go says why

@@ -29,6 +29,7 @@ const (
 	roleShared  sessionRole = iota // any claim with its TTL
 	roleWaiting                    // one waiter, which blocks on it
 	roleGranted                    // the lock that this waiter got, until a shared session is needed
+	roleFresh                      // nobody yet: Open has left it ready
 )
 
 // poolEntry is the part of a session that sessionPool.mu guards.
@@ -162,8 +163,10 @@ func (p *sessionPool) dial(ttl time.Duration) (*pendingDial, error) {
 	}
 	d := &pendingDial{began: driver.Now()}
 	p.dials[ttl] = d
+	p.st.BeginDial()
 	p.st.bg.Go(func() {
 		s, err := p.st.connect(p.st.life, ttl)
+		p.st.EndDial()
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		delete(p.dials, ttl)
@@ -200,7 +203,7 @@ func (p *sessionPool) admit(ttl time.Duration) error {
 	for _, s := range p.sessions {
 		switch {
 		case s.users > 0 || !s.isOpen() || s.ttl == ttl:
-		case kept[s.ttl] || len(kept) == maxTTLs:
+		case s.role == roleFresh || kept[s.ttl] || len(kept) == maxTTLs:
 			p.drain(s)
 		default:
 			kept[s.ttl] = true
@@ -278,7 +281,8 @@ func (p *sessionPool) expire(s *session) {
 		return
 	}
 	spare := slices.ContainsFunc(p.sessions, func(other *session) bool { return other != s && other.ttl == s.ttl && other.isOpen() })
-	if spare || !isRecent(s.idleSince, maxIdle) {
+	blocksOthers := s.role == roleFresh && s.pooled // a full pooler queues clients, and does not tell
+	if spare || blocksOthers || !isRecent(s.idleSince, maxIdle) {
 		p.drain(s)
 	}
 }

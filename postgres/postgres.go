@@ -51,6 +51,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
@@ -110,7 +111,7 @@ func (o *Options) check() error {
 // does not keep sessions apart, are [lock.ErrUnsupported]; a server that does
 // not answer is [lock.ErrUnavailable].
 func New(ctx context.Context, pool *pgxpool.Pool, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	st, err := NewBackend(ctx, pool, o)
+	st, err := NewBackend(warmup.With(ctx, opts), pool, o)
 	if err != nil {
 		return nil, err
 	}

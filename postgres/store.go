@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/strictopen"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
@@ -19,6 +21,8 @@ import (
 )
 
 type store struct {
+	warmup.Dials
+
 	o              Options
 	caps           capabilities
 	opened         bool // the first session has set caps
@@ -54,7 +58,8 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	st.waiters = waiters{active: make(map[request]*waiter), rounds: make(map[roundKey]*round)}
 	st.standby.st = st
 	st.reader.turns = make(chan struct{}, maxReaders)
-	s, err := st.connect(ctx, maxTTL)
+	ttl := warmup.TTL(ctx, minTTL, maxTTL)
+	s, err := st.connect(ctx, cmp.Or(ttl, maxTTL))
 	if err != nil {
 		st.endLife()
 		st.connector.Close()
@@ -68,7 +73,9 @@ func newStore(ctx context.Context, o Options, config func(context.Context) (*pgc
 	if cause := st.caps.noTokens; cause != nil && !isCode(cause, walHidden) { // that is Aurora's default
 		st.warnings = []string{"fencing tokens are unavailable: " + cause.Error()}
 	}
-	s.end(errClosed)
+	if ttl == 0 || !st.pool.adopt(ctx, s) {
+		s.end(errClosed)
+	}
 	st.bg.Go(st.switchoverLoop)
 	return st, nil
 }

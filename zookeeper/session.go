@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
@@ -75,8 +76,39 @@ func (st *store) connect(ctx context.Context, ttl, minReplyTimeout time.Duration
 	return st.newSession(s), nil
 }
 
+// warmUp leaves the session for the Locker's default TTL ready. Those of discover have other timeouts.
+func (st *store) warmUp(ctx context.Context) {
+	ttl := warmup.TTL(ctx, st.minTTL, st.maxTTL)
+	if ttl == 0 {
+		return
+	}
+	timeout := zkclient.ProbeTimeout
+	if deadline, ok := ctx.Deadline(); ok { // Open must not fail for this
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	s, err := st.pool.Enter(ctx, ttl)
+	if err != nil {
+		return // the first lock tries again
+	}
+	st.fresh.Store(s)
+	st.pool.Leave(s)
+	time.AfterFunc(zkclient.MaxIdleAge(ttl), st.retireFresh) // by then usable would replace it
+}
+
+// retireFresh gives up the connection of warmUp, unless it has been used.
+func (st *store) retireFresh() {
+	if s := st.fresh.Swap(nil); s != nil {
+		st.pool.Retire(s)
+	}
+}
+
 // open creates the session for a TTL.
 func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration) (*session, error) {
+	st.BeginDial()
+	defer st.EndDial()
+	st.retireFresh()
 	s, err := st.connect(ctx, ttl, min(max(ttl/6, 300*time.Millisecond), zkclient.ProbeTimeout))
 	if err != nil {
 		return nil, err
@@ -98,6 +130,7 @@ func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration)
 // usable reports whether a new lock can use the session. If the session is not connected,
 // usable waits for a connection.
 func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error) {
+	st.fresh.CompareAndSwap(s, nil)
 	ctx, cancel := context.WithTimeout(ctx, zkclient.RequestTimeout)
 	defer cancel()
 	connectedAt, err := s.AwaitConnected(ctx)

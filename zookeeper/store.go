@@ -10,20 +10,24 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/strictopen"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
 type store struct {
+	warmup.Dials
+
 	o              Options
 	client         *zkclient.Client
 	readOnly       bool // it was opened to inspect
 	survives       driver.Faults
 	acl            aclCache
-	minTTL, maxTTL time.Duration // bounds of a session's timeout
-	pool           *sessionPool  // the first of pools, and usually the only one
-	lastTTL        atomic.Int64  // of the latest session for locks
+	minTTL, maxTTL time.Duration           // bounds of a session's timeout
+	pool           *sessionPool            // the first of pools, and usually the only one
+	lastTTL        atomic.Int64            // of the latest session for locks
+	fresh          atomic.Pointer[session] // the one that Open has left ready, until its first use
 
 	mu    sync.Mutex
 	pools []*sessionPool
@@ -50,6 +54,7 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 		go st.Close() //nolint:errcheck // it returns none, but waits for the servers' last answers
 		return nil, err
 	}
+	st.warmUp(ctx)
 	return st, nil
 }
 

@@ -47,6 +47,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
+	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
@@ -120,7 +121,7 @@ func (o *Options) check() error {
 // No server and bad Options are [lock.ErrInvalid]; servers that do not answer are
 // [lock.ErrUnavailable].
 func New(ctx context.Context, servers []string, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	st, err := NewBackend(ctx, servers, o)
+	st, err := NewBackend(warmup.With(ctx, opts), servers, o)
 	if err != nil {
 		return nil, err
 	}
