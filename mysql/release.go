@@ -2,6 +2,8 @@ package mysql
 
 import (
 	"context"
+	"errors"
+	"strings"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -34,6 +36,24 @@ func (s *session) freeStray() {
 			return
 		}
 	}
+}
+
+// freeAfterSwitchover releases the locks of a session that has ended although its connection works.
+// Until the switchover is complete, no new session could confirm that. The caller has the turn.
+func (s *session) freeAfterSwitchover(cause error) {
+	if !errors.Is(cause, errReadOnly) && !errors.Is(cause, errMoved) {
+		return
+	}
+	releases := []string{"0"} // there may be no lock
+	s.mu.Lock()
+	for name := range s.locks {
+		releases = append(releases, releaseLock(name))
+	}
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), stallTimeout)
+	defer cancel()
+	_, err := s.conn.ExecContext(ctx, "DO "+strings.Join(releases, ", "))
+	s.emptied.Store(err == nil)
 }
 
 // kill makes the server end a connection that we have lost.

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -38,7 +39,8 @@ type session struct {
 	dialing bool               // it has not reached the server yet
 	waiters map[string]*waiter // by the lock's name
 
-	ending sync.Once
+	ending  sync.Once
+	emptied atomic.Bool // it has ended, and the server has confirmed the release of its locks
 }
 
 const (
@@ -128,6 +130,7 @@ func (s *session) end(cause error) {
 		go func() {
 			s.turn <- struct{}{} // for good
 			if s.conn != nil {
+				s.freeAfterSwitchover(cause)
 				s.conn.close()
 			}
 		}()

@@ -126,6 +126,9 @@ func (s *Store) route(c *driver.Claim) (*session, request) {
 		on.mu.Unlock()
 	}
 	switch {
+	case on != nil && c.Op == driver.Free && on.emptied.Load():
+		c.Answer = driver.Answer{State: driver.Gone, Err: errEnded}
+		return nil, r
 	case on != nil && on.has(r) && (c.Op != driver.Take || !on.abandonTake(r.name)):
 		if on.ctx.Err() != nil {
 			r.dead = on

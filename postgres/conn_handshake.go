@@ -25,7 +25,6 @@ type capabilities struct {
 type pendingSession struct {
 	*session
 	pg       *pgconn.PgConn
-	addr     string // the address that was dialled
 	timeline string // of the WAL, in hexadecimal
 }
 

@@ -213,6 +213,7 @@ func TestProbe_NameChanges(t *testing.T) {
 				_, err = l.TryAcquire(t.Context(), "other", lock.TTL(time.Minute))
 				must(t, err)
 			}
+			must(t, l.Close()) // which fails unless a server confirms the release
 		})
 	}
 }

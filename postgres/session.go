@@ -47,6 +47,7 @@ type session struct {
 	ttl         time.Duration
 	caps        capabilities
 	pooled      bool          // a pooler is in between
+	addr        string        // the address that was dialled
 	server      string        // see serverID
 	pid         string        // of the server's process
 	maxQuota    int           // the largest quota that it keeps for longer than quotaMaxAge

@@ -36,6 +36,7 @@ type Options struct {
 	ApplicationName string // unless the user has set one
 	KeepAlive       net.KeepAliveConfig
 	OnlyAddr        string                                 // if set, the only address to try
+	FormerAddr      string                                 // if set, it is dialled instead of each address, and its server need not be suitable
 	AllowCancel     bool                                   // for statements that may wait for long: see ErrNoCancel
 	OnNotice        pgconn.NoticeHandler                   // replaces the user's
 	OnDial          func(addr string)                      // called before each attempt
@@ -115,6 +116,7 @@ func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgCo
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
+	case o.FormerAddr != "":
 	case err == nil && addresses > 1:
 		c.lastAddr = l.current.Addr
 	case err == nil, o.OnlyAddr != "":
@@ -145,6 +147,7 @@ func (l *login) dialServer(ctx context.Context, network, addr string) (net.Conn,
 	if l.OnlyAddr != "" && l.OnlyAddr != addr {
 		return nil, ErrSkipped
 	}
+	addr = cmp.Or(l.FormerAddr, addr)
 	if l.OnDial != nil {
 		l.OnDial(addr)
 	}
@@ -165,7 +168,7 @@ func (l *login) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	if l.OnLogin != nil {
 		l.OnLogin(l.current.Addr)
 	}
-	if l.suitable != nil {
+	if l.suitable != nil && l.FormerAddr == "" {
 		writable, err := checkSuitable(ctx, conn, l.suitable)
 		if err != nil && !errors.As(err, new(*pgconn.NotPreferredError)) { // prefer-standby returns that for a primary
 			return err
