@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -56,13 +55,14 @@ func (o *Options) grantsAll(a zk.ACL) bool {
 	return a.Scheme == "world" || a == zk.DigestACL(zk.PermAll, o.User, o.Password)[0]
 }
 
+// isMasked reports whether the servers show x in place of the digest, as they do without the admin permission.
+func isMasked(a zk.ACL) bool { return a.Scheme == "digest" && strings.HasSuffix(a.ID, ":x") }
+
 // childACL returns the ACL for a child of node, and whether this client has all
 // permissions on node. After an error, the ACL is the creator's.
 func (s *session) childACL(ctx context.Context, node string) (_ []zk.ACL, hasAll bool, _ error) {
 	acl, err := s.GetACL(ctx, node)
-	// Without the admin permission, the servers show x in place of each digest.
-	masked := func(a zk.ACL) bool { return a.Scheme == "digest" && strings.HasSuffix(a.ID, ":x") }
-	acl = slices.DeleteFunc(acl, masked)
+	acl = slices.DeleteFunc(acl, isMasked)
 	if slices.ContainsFunc(acl, s.st.o.grantsAll) {
 		return acl, true, nil
 	}
@@ -93,17 +93,6 @@ func (s *session) nodeACL(ctx context.Context) []zk.ACL {
 	defer cache.mu.Unlock()
 	cache.acl = current
 	return current
-}
-
-// checkLogin finds a wrong password, which the servers report only as a missing permission. It
-// changes nothing: they check a write's permission first, and then refuse its version.
-func (s *session) checkLogin(ctx context.Context) error {
-	prefix := s.st.o.Prefix
-	err := s.Set(ctx, prefix, nil, math.MinInt32)
-	if errors.Is(err, zk.ErrBadVersion) || errors.Is(err, zk.ErrNoNode) {
-		return nil
-	}
-	return zkclient.Classify(err, prefix)
 }
 
 // classifyDenial makes a denial temporary if the client has all permissions on the prefix.

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-zookeeper/zk"
-
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
@@ -47,11 +45,8 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		}
 	}
 	err := st.withSession(ctx, func(s *session) error {
-		switch _, err := s.Get(ctx, st.o.Prefix); {
-		case errors.Is(err, zkclient.ErrAuthRequired):
+		if err := s.checkPermissions(ctx, &r); err != nil {
 			return err
-		case errors.Is(err, zk.ErrNoAuth):
-			r.unchecked(st.o.Prefix+": read permission denied", "taking a lock needs all permissions on the prefix", "run doctor with the user and password of the application")
 		}
 		if config, err := s.Get(ctx, zkclient.ConfigPath); err != nil {
 			r.unchecked("the number of servers", "fewer than three do not survive the loss of one", "count the server.N lines in zoo.cfg")

@@ -16,21 +16,21 @@ import (
 func TestCheckupOfAStockServer(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Stock: true})
-	examine := func(unchecked int) {
+	examine := func(denied int) {
 		t.Helper()
 		st, err := expect.Open(checkup.ReadOnly(t.Context()), "zookeeper://ops:secret@"+z.Addrs()[0])
 		must(t, err)
 		all, err := st.(checkup.Patient).Checkup(t.Context())
-		if err != nil || len(all) != unchecked+1 || all[unchecked].What != "there is only one server" ||
-			slices.ContainsFunc(all[:unchecked], func(f checkup.Finding) bool { return !f.Unchecked }) {
-			t.Errorf("%+v, %v; want %d skipped checks, and the lone server", all, err, unchecked)
+		if err != nil || len(all) != denied+2 || !all[0].Unchecked || all[denied+1].What != "there is only one server" ||
+			slices.ContainsFunc(all[1:denied+1], func(f checkup.Finding) bool { return !f.Grave }) {
+			t.Errorf("%+v, %v; want conf skipped, %d denials, and the lone server", all, err, denied)
 		}
 		must(t, st.Close())
 	}
-	examine(1) // conf
+	examine(0)
 	_, err := lockerOn(t, z.Addrs(), Options{User: "app", Password: "other"}).Acquire(expect.Context(t), "n")
 	must(t, err)
-	examine(2) // and the prefix, which belongs to app
+	examine(1) // the prefix belongs to app
 }
 
 func TestTwoStandaloneServersAreRefused(t *testing.T) {

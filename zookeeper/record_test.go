@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/golden"
 )
 
@@ -88,7 +89,10 @@ func TestRecord_OneServer(t *testing.T) {
 				t.Errorf("%s has the ACL %v, %v; want %v", path, got, err, want)
 			}
 		}
-		if _, err := as("wrong").ReadRecord(ctx, "job"); !errors.Is(err, lock.ErrRefused) {
+		wrong, err := newStore(checkup.ReadOnly(ctx), z.Addrs(), Options{Tick: z.Tick, Prefix: "/two", User: "app", Password: "wrong"}, nil)
+		must(t, err)
+		defer func() { must(t, wrong.Close()) }()
+		if _, err := wrong.ReadRecord(ctx, "job"); !errors.Is(err, lock.ErrRefused) {
 			t.Errorf("got %v, want ErrRefused", err)
 		}
 		must(t, rotated.RaiseRecord(ctx, "job", 6))

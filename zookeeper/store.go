@@ -9,7 +9,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/strictopen"
 	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
@@ -22,6 +21,7 @@ type store struct {
 	o              Options
 	client         *zkclient.Client
 	readOnly       bool // it was opened to inspect
+	warnings       []string
 	survives       driver.Faults
 	acl            aclCache
 	minTTL, maxTTL time.Duration           // bounds of a session's timeout
@@ -78,9 +78,7 @@ func (st *store) discover(ctx context.Context) error {
 	}
 	if !st.readOnly {
 		longest.nodeACL(ctx) // saves the first lock a round trip
-	}
-	if strictopen.Is(ctx) {
-		err = longest.checkLogin(ctx)
+		st.warnings, err = longest.checkLogin(ctx)
 	}
 	longest.EndAndWait(ctx)
 	if err != nil {
@@ -115,6 +113,9 @@ func (st *store) Traits() driver.Traits {
 		Calls: 1024, // they share a connection, and do not wait for each other's answers
 	}
 }
+
+// Warnings implements [driver.Warner].
+func (st *store) Warnings() []string { return st.warnings }
 
 // DistinctTTLs returns how many different TTLs can be in use at a time. Each needs a session.
 func (*store) DistinctTTLs() int { return maxClasses }
