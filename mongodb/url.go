@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -34,6 +35,7 @@ type settings struct {
 	query    []string    // name=value
 	files    *tls.Config // nil if the URL names no CA and no certificate
 	anyHost  bool        // the certificate may have another name
+	findings []checkup.Finding
 
 	srvMaxHosts int
 	srvService  string
@@ -52,7 +54,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newStore(ctx, c, s.database, s.Options)
+	return newStore(ctx, c, s.database, s.Options, s.findings...)
 }
 
 // pass gives the driver an option.
@@ -144,6 +146,8 @@ func (s *settings) readVerification(u *driver.URL, spelled urlparam.Settings) {
 		standard := setting != host && strings.EqualFold(spelled.Name(setting), setting)
 		if spelled.Has(setting) && !stated && !standard {
 			u.Mistake("parameter %q requires TLS: add tls=true", spelled.Name(setting))
+		} else if spelled.Has(setting) && !stated {
+			s.findings = checkup.WeakTLS(setting+" alone leaves TLS off, unlike in some other drivers", "add tls=true, or tls=false to go without")
 		}
 	}
 }

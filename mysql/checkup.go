@@ -21,6 +21,7 @@ const (
 
 // Checkup checks the server for "interlock doctor". It changes nothing.
 func (s *Store) Checkup(ctx context.Context) (all []checkup.Finding, err error) {
+	all = append(all, s.urlFindings...)
 	err = s.withConn(ctx, func(c *conn) error {
 		for _, check := range []func(context.Context) ([]checkup.Finding, error){c.checkRole, c.checkConnections, c.checkLatency} {
 			found, err := check(ctx)

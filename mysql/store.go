@@ -33,6 +33,8 @@ type Store struct {
 	life    context.Context      // ends with Close
 	stop    context.CancelFunc
 
+	urlFindings []checkup.Finding
+
 	mu       sync.Mutex
 	sessions map[time.Duration]*session // those that take new locks, by their timeout
 }
@@ -42,6 +44,9 @@ type lockerStore struct{ *Store }
 
 // WasConnecting implements [warmup.Reporter].
 func (s lockerStore) WasConnecting(d time.Duration) bool { return s.dials.WasConnecting(d) }
+
+// Warnings implements [driver.Warner].
+func (s lockerStore) Warnings() []string { return checkup.Warnings(s.urlFindings) }
 
 const minTTL, maxTTL = time.Second, 24 * time.Hour
 

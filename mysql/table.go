@@ -25,7 +25,9 @@ const tableConns = 8
 
 // openTable opens the store of package sqltable.
 func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o, config := leasetable.ReadURL(u), lockConfig(configFromURL(u))
+	o := leasetable.ReadURL(u)
+	config, findings := configFromURL(u)
+	config = lockConfig(config)
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
@@ -39,7 +41,7 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	}
 	d := attachDialer(config, nil)
 	return leasetable.Open(ctx, leasetable.Source{
-		Size: tableConns, Dialer: d, Close: d.Close, Permanent: isPermanent,
+		Size: tableConns, Dialer: d, Close: d.Close, Permanent: isPermanent, URLFindings: findings,
 		Connect:   func(ctx context.Context) (leasetable.Conn, error) { return connectTable(ctx, d, config) },
 		OpenError: func(err error) error { return errclass.Classify(err, isSetupMistake) },
 	}, leasetable.MySQL, o)

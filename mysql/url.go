@@ -13,6 +13,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
 	"github.com/interlock-go/lock/internal/engine/warmup"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 )
 
@@ -20,7 +21,7 @@ func init() { driver.Register(open, "mysql", "mysqls", "mariadb") }
 
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	o := Options{Prefix: u.Str("prefix", "")}
-	config := configFromURL(u)
+	config, findings := configFromURL(u)
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
@@ -28,6 +29,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.urlFindings = findings
 	if warmup.IsForLocker(ctx) {
 		return lockerStore{s}, nil
 	}
@@ -46,7 +48,7 @@ var sessionVariables = strings.Fields(`
 
 // configFromURL translates a URL into the driver's Config, without regard to locks. It records
 // mistakes in u, and leaves unknown parameters for u.Check.
-func configFromURL(u *driver.URL) *client.Config {
+func configFromURL(u *driver.URL) (*client.Config, []checkup.Finding) {
 	s := spellings.Read(u)
 	config := parseDriverParams(u)
 	foreignTuning.Read(u)
@@ -54,9 +56,9 @@ func configFromURL(u *driver.URL) *client.Config {
 	password, _ := u.Password()
 	config.User, config.Passwd = credential(u, s.Name("user"), u.User), credential(u, s.Name("password"), password)
 	config.DBName = u.Path
-	configureTLS(u, s, config)
+	mode := configureTLS(u, s, config)
 	checkKeyRetrieval(u, s, config)
-	return config
+	return config, tlsFindings(s, config, mode)
 }
 
 func parseDriverParams(u *driver.URL) *client.Config {

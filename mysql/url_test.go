@@ -123,7 +123,7 @@ func translate(url string) (*client.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	config := configFromURL(u)
+	config, _ := configFromURL(u)
 	return config, u.Check()
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -94,7 +95,8 @@ func applySSLSwitches(u *driver.URL, s urlparam.Settings, config *client.Config,
 	return least
 }
 
-func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
+// configureTLS returns the mode that it has set.
+func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) sslMode {
 	mode := applySSLSwitches(u, s, config, parseSSLMode(u, s, config))
 	ca, cert, key := s.Name("ca"), s.Name("cert"), s.Name("key")
 	if cert == "sslcert" && !s.Has("key") && !s.Has("ca") { // Prisma's name for the CA
@@ -107,7 +109,7 @@ func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
 		if s.Has("tls-version") && mode != sslDisabled {
 			u.Mistake("parameter %q requires TLS: use mysqls://, or set ssl-mode", s.Name("tls-version"))
 		}
-		return
+		return mode
 	}
 	config.TLS = urltls.Files(u, ca, cert, key)
 	limitTLSVersions(u, s, config.TLS)
@@ -116,12 +118,29 @@ func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
 		config.TLS.ServerName = "localhost"
 	}
 	if mode == sslVerifyIdentity {
-		return
+		return mode
 	}
 	config.TLS.InsecureSkipVerify = true
 	if mode == sslVerifyCA || config.TLS.RootCAs != nil { // a CA is never ignored
 		urltls.VerifyChainOnly(config.TLS)
 	}
+	return mode
+}
+
+// tlsFindings returns where config protects less than its URL would in other clients.
+func tlsFindings(s urlparam.Settings, config *client.Config, mode sslMode) []checkup.Finding {
+	name := s.Name("ssl_verify_cert")
+	switch {
+	case mode == sslUnset && config.TLSConfig == "" && config.Net != "unix" && s.Has("ssl_verify_cert"):
+		return checkup.WeakTLS(name+" alone leaves TLS off, while other clients prefer it", writeSSLMode)
+	case mode != sslVerifyCA:
+	case config.TLS.RootCAs == nil:
+		return checkup.WeakTLS("verifying only the CA, without naming one, accepts any public certificate", "add ca=FILE, or use ssl-mode=VERIFY_IDENTITY")
+	case strings.EqualFold(name, "trustServerCertificate") && !s.Has("ssl-mode") && !s.Has("ssl_verify_identity"):
+		return checkup.WeakTLS(name+"=false does not verify the server's host name, unlike in MariaDB's JDBC driver",
+			"add ssl-mode=VERIFY_IDENTITY, or ssl-mode=VERIFY_CA to accept any name")
+	}
+	return nil
 }
 
 func limitTLSVersions(u *driver.URL, s urlparam.Settings, config *tls.Config) {

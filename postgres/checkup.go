@@ -16,7 +16,7 @@ import (
 
 // Checkup implements [checkup.Patient].
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	var all []checkup.Finding
+	all := slices.Clone(st.urlFindings)
 	found := func(grave bool, what, why, mend string) {
 		all = append(all, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
 	}

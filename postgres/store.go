@@ -14,6 +14,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/strictopen"
 	"github.com/interlock-go/lock/internal/engine/warmup"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
@@ -28,6 +29,7 @@ type store struct {
 	opened         bool // the first session has set caps
 	pooled         bool // it was behind a pooler
 	warnings       []string
+	urlFindings    []checkup.Finding
 	pool           sessionPool
 	waiters        waiters
 	slots          slot.Numbered
@@ -144,7 +146,7 @@ func (*store) IsMultiStep(c *driver.Claim) bool {
 }
 
 // Warnings implements [driver.Warner].
-func (st *store) Warnings() []string { return st.warnings }
+func (st *store) Warnings() []string { return append(checkup.Warnings(st.urlFindings), st.warnings...) }
 
 // Close ends the sessions. If a lock was not freed because its work may still run, its
 // session is left to expire.

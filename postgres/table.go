@@ -9,6 +9,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
 	"github.com/interlock-go/lock/internal/storekit/pgurl"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
@@ -53,15 +54,16 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
 	}
-	s, err := newTableStore(ctx, config, o)
+	s, err := newTableStore(ctx, config, o, settings.Findings(&config.ConnConfig.Config)...)
 	if cause := settings.PassfileError(&config.ConnConfig.Config); cause != nil && isLoginFailure(err) {
 		return nil, fmt.Errorf("login failed without a password: %w", cause)
 	}
 	return s, err
 }
 
-func newTableStore(ctx context.Context, config *pgxpool.Config, o leasetable.Options) (driver.Store, error) {
+func newTableStore(ctx context.Context, config *pgxpool.Config, o leasetable.Options, urlFindings ...checkup.Finding) (driver.Store, error) {
 	source := pgconnect.TableSource(config, tableConns)
+	source.URLFindings = urlFindings
 	source.OpenError = func(err error) error {
 		if urltls.IsLasting(err) {
 			return err

@@ -25,6 +25,21 @@ func Unchecked(what, why, mend string) Finding {
 	return Finding{What: what, Why: why, Mend: mend, Unchecked: true}
 }
 
+// WeakTLS reports URL parameters that protect less here than in a client from which users copy them.
+// Such URLs are released, so they keep their meaning.
+func WeakTLS(what, mend string) []Finding {
+	return []Finding{{What: what, Why: "another host can pose as the server, and then capture the login or grant any lock", Mend: mend}}
+}
+
+// Warnings words findings for the log.
+func Warnings(findings []Finding) []string {
+	var all []string
+	for _, f := range findings {
+		all = append(all, f.What+": "+f.Mend)
+	}
+	return all
+}
+
 // ErrReplica is in the error of an Open that has reached a replica. An open store treats that as an
 // outage, but doctor reports it as a finding.
 var ErrReplica = errors.New("server is a replica")

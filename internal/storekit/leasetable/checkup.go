@@ -3,6 +3,7 @@ package leasetable
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
@@ -10,10 +11,13 @@ import (
 
 var _ checkup.Patient = (*Store)(nil)
 
+// Warnings implements [driver.Warner].
+func (s *Store) Warnings() []string { return checkup.Warnings(s.table.pool.URLFindings) }
+
 // Checkup checks the server and the table for "interlock doctor". It changes nothing.
 func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	t := s.table
-	var all []checkup.Finding
+	all := slices.Clone(t.pool.URLFindings)
 	switch {
 	case t.readOnly:
 		all = append(all, checkup.Finding{Grave: true, What: "the server is read-only or a replica", Why: "locks cannot be acquired", Mend: "point the URL at the primary"})

@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
@@ -28,6 +29,8 @@ type Source struct {
 	Close func()
 	// Size is the most connections at a time.
 	Size int
+	// URLFindings go to the log at the start, and to "interlock doctor".
+	URLFindings []checkup.Finding
 
 	shared *sql.DB // the application's pool, if the connections are borrowed from it
 }

@@ -27,6 +27,7 @@ type Settings struct {
 	password       string
 	hostAddrs      map[string][]string // libpq's hostaddr, by host
 	minTLS, maxTLS uint16
+	onlySSLTrue    bool // the URL has ssl=true, and does not say how far to verify
 }
 
 // Read reads the address and the connection parameters of u, and leaves unknown parameters

@@ -18,6 +18,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -54,6 +55,8 @@ func (s *Settings) readTLS(u *driver.URL) {
 		strongest = max(strongest, level)
 	}
 	raise("sslmode", s.keywords["sslmode"])
+	on, _ := boolean.Parse(optional(u, "ssl"))
+	s.onlySSLTrue = on && strongest < slices.Index(sslModes, "require") && !u.Has("sslaccept")
 	raise("ssl", optional(u, "ssl"))
 	if u.Has("requiressl") && u.Bool("requiressl", false) {
 		raise("requiressl", "require")
@@ -66,6 +69,24 @@ func (s *Settings) readTLS(u *driver.URL) {
 	}
 	s.minTLS = tlsVersions[choice("ssl_min_protocol_version", slices.Sorted(maps.Keys(tlsVersions))...)]
 	s.maxTLS = tlsVersions[choice("ssl_max_protocol_version", "TLSv1.2", "TLSv1.3")]
+}
+
+// Findings returns where config, which is from s, protects less than the URL would in other clients.
+func (s *Settings) Findings(config *pgconn.Config) []checkup.Finding {
+	all, _ := tlsConfigs(config)
+	switch {
+	case len(all) == 0 || !all[0].InsecureSkipVerify:
+	case s.onlySSLTrue && all[0].RootCAs == nil:
+		return checkup.WeakTLS("ssl=true does not verify the server's certificate, unlike in JDBC",
+			"add sslmode=verify-full, or sslmode=require to accept any certificate")
+	case s.onlySSLTrue:
+		return checkup.WeakTLS("ssl=true does not verify the server's host name, unlike in JDBC",
+			"add sslmode=verify-full, or sslmode=verify-ca to accept any name")
+	case s.keywords["sslmode"] == "verify-ca" && all[0].RootCAs == nil:
+		return checkup.WeakTLS("sslmode=verify-ca without sslrootcert accepts any public certificate, unlike in libpq",
+			"add sslrootcert=FILE, or use sslmode=verify-full")
+	}
+	return nil
 }
 
 // tlsConfigs returns the TLS configurations of all TCP attempts, and whether one has none.
