@@ -74,7 +74,7 @@ func (c *conn) checkConnections(ctx context.Context) ([]checkup.Finding, error) 
 	}
 	return []checkup.Finding{{
 		Grave: true, What: fmt.Sprintf("%d of %d connections are in use", used, limit),
-		Why: "a process that cannot connect cannot acquire locks", Mend: fmt.Sprintf("SET GLOBAL max_connections = %d", 2*limit),
+		Why: "a process that cannot connect cannot acquire locks", Mend: fmt.Sprintf("SET GLOBAL max_connections = %d", 2*max(limit, used)),
 	}}, nil
 }
 

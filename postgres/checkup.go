@@ -36,6 +36,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			{"synchronous_standby_names", "current_setting('synchronous_standby_names')"},
 			{"the standbys", "CASE WHEN bool_or(sync_state <> 'async') THEN 'sync' WHEN bool_or(sync_state IS NULL) THEN 'hidden' ELSE 'none' END FROM pg_stat_replication"},
 			{"statement_timeout", "setting FROM pg_settings WHERE name = 'statement_timeout'"},
+			{"max_locks_per_transaction", "current_setting('max_locks_per_transaction')"},
 		}
 		r := make([]string, len(questions))
 		for i, q := range questions {
@@ -68,7 +69,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		}
 		if most, now := number(4), number(5); now > most/2 {
 			found(true, r[5]+" of "+r[4]+" lock table entries are in use", "a full lock table fails acquisitions and other clients' statements",
-				"ALTER SYSTEM SET max_locks_per_transaction = 256 and restart the server")
+				"ALTER SYSTEM SET max_locks_per_transaction = "+strconv.Itoa(max(256, 4*number(9)))+" and restart the server")
 		}
 		if r[6] != "" && r[7] == "hidden" {
 			all = append(all, checkup.Unchecked("could not read whether a connected standby is synchronous", "without one, locks with a fencing token are unavailable", "run the check as a member of pg_monitor"))

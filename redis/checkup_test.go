@@ -43,3 +43,19 @@ func TestCheckupWithFewRights(t *testing.T) {
 		t.Errorf("%d writes", n)
 	}
 }
+
+func TestCheckup_FarAboveMaxmemory_AdviceMendsIt(t *testing.T) {
+	srv := startServer(t)
+	ctx, admin := checkup.ReadOnly(t.Context()), srv.admin()
+	must(t, admin.SetRange(ctx, "large", 8<<20, "x").Err())
+	must(t, admin.ConfigSet(ctx, "maxmemory", "2mb").Err())
+	s, err := expect.Open(ctx, "redis://"+srv.Addr())
+	must(t, err)
+	all, err := s.(checkup.Patient).Checkup(ctx)
+	must(t, err)
+	must(t, s.Close())
+	_, advice, _ := strings.Cut(fmt.Sprint(all), "CONFIG SET maxmemory ")
+	limit, _, _ := strings.Cut(advice, " ")
+	must(t, admin.ConfigSet(ctx, "maxmemory", limit).Err())
+	must(t, admin.Set(ctx, "small", "x", 0).Err())
+}

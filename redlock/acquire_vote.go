@@ -131,8 +131,9 @@ func (v *vote) held() driver.Answer {
 func (v *vote) failure(j *clockCheck) error {
 	s, yes := v.h.s, bits.OnesCount64(v.yes)
 	if wait := s.quarantineLeft(); wait > 0 {
-		return fmt.Errorf("%w: no quorum: new, restarted or flushed servers have no vote for another %v (max_ttl); wait, or set quarantine=off if they never held a lock",
-			driver.ErrUnavailable, wait.Truncate(time.Second)+time.Second)
+		end := time.Now().Add(wait + time.Second) // a waiter logs this error once, so the time left would go stale
+		return fmt.Errorf("%w: no quorum: new, restarted or flushed servers have no vote for %v (max_ttl), until %s; wait, or set quarantine=off if they never held a lock",
+			driver.ErrUnavailable, s.o.MaxTTL, end.Format("15:04:05 MST"))
 	}
 	if missing := len(s.nodes) - v.answered() - len(v.failed); missing > 0 {
 		v.failed = append(v.failed, fmt.Errorf("%w: no reply from %d", driver.ErrUnavailable, missing))

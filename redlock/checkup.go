@@ -66,11 +66,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	}
 	for _, n := range s.nodes {
 		if _, _, wait := n.quarantine.seen(); wait > 0 {
-			all = append(all, checkup.Finding{
-				Grave: s.quarantineLeft() > 0, What: fmt.Sprintf("%s: in quarantine after a start or flush: no vote for another %v", n.addr, wait.Round(time.Second)),
-				Why:  "the server may have lost locks that are still held; no lock is granted without a quorum",
-				Mend: "if no Locker is open, start the quarantine with: interlock run --url URL warm-up -- true; then wait for max_ttl",
-			})
+			all = append(all, n.quarantineFinding(wait))
 		}
 	}
 	if apart := last - first; apart > 250*time.Millisecond {
@@ -93,4 +89,16 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		})
 	}
 	return all, errors.Join(errs...)
+}
+
+func (n *node) quarantineFinding(wait time.Duration) checkup.Finding {
+	f := checkup.Finding{
+		Grave: n.s.quarantineLeft() > 0, What: fmt.Sprintf("%s: in quarantine after a start or flush: no vote for another %v", n.addr, wait.Round(time.Second)),
+		Why: "the server may have lost locks that are still held; no lock is granted without a quorum", Mend: "wait, and restart no other server meanwhile",
+	}
+	if n.unmarked.Load() {
+		f.What = fmt.Sprintf("%s: in quarantine after a start or flush: no vote for %v, which begins only when a Locker connects", n.addr, wait.Round(time.Second))
+		f.Mend = "start the quarantine with: interlock run --url URL warm-up -- true; then wait for max_ttl"
+	}
+	return f
 }

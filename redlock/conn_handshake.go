@@ -142,7 +142,9 @@ func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) 
 	// with loss. So does a master that has read the snapshot which it had for its replicas.
 	former := strings.Trim(redisconn.InfoField(info, "master_replid2"), "0")
 	run := cmp.Or(redisconn.InfoField(info, "run_id"), unknownRun) + former
-	if !strings.HasPrefix(mark, run) { // not run and a space: Redis forgets the former master after an hour
+	marked := strings.HasPrefix(mark, run) // not run and a space: Redis forgets the former master after an hour
+	n.unmarked.Store(readOnly && !marked)
+	if !marked {
 		durable := "0" // also if the user may not call CONFIG
 		if set, err := c.ConfigGet(ctx, "*append*").Result(); err == nil && former == "" && set["appendonly"] == "yes" && set["appendfsync"] == "always" && set["no-appendfsync-on-rewrite"] != "yes" {
 			durable = "1"

@@ -26,6 +26,7 @@ type node struct {
 	quarantine    *quarantine
 	sweeper       *sweeper
 	allowEviction bool        // a server that may evict locks is accepted
+	unmarked      atomic.Bool // a read-only store found no mark of this run, so no quarantine has begun
 	cannotPublish atomic.Bool // the user may not publish there, so waiters ask by themselves
 }
 

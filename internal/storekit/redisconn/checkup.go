@@ -41,7 +41,7 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 		found(true, "maxmemory-policy is "+policy, "under memory pressure the server evicts locks, which allows a second holder", set("maxmemory-policy", "noeviction"))
 	}
 	if most := number("maxmemory"); most > 0 && number("used_memory") > most/10*9 {
-		found(true, fmt.Sprintf("%d of %d MB of memory are in use", number("used_memory")>>20, most>>20), "locks cannot be acquired once maxmemory is reached", set("maxmemory", strconv.FormatInt(2*most, 10)))
+		found(true, fmt.Sprintf("%d of %d MB of memory are in use", number("used_memory")>>20, most>>20), "locks cannot be acquired once maxmemory is reached", set("maxmemory", strconv.FormatInt(2*max(most, number("used_memory")), 10)))
 	}
 	if InfoField(info, "rdb_last_bgsave_status") == "err" {
 		found(true, "the last snapshot failed", "with stop-writes-on-bgsave-error, the default, the server rejects writes until one succeeds", "see the server's log, free its disk, then: redis-cli BGSAVE")
@@ -53,23 +53,27 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 	if saves["appendonly"] == "" && InfoField(info, "aof_enabled") == "0" {
 		saves = map[string]string{"appendonly": "no"}
 	}
+	effect := func(loss string) string {
+		if quarantined {
+			return "after a restart the server is excluded from the quorum for max_ttl; locks survive if servers restart one at a time, that far apart"
+		}
+		return loss
+	}
 	if saves["appendonly"] != "" {
 		switch {
-		case saves["appendonly"] != "yes" && quarantined:
-			found(false, "appendonly is off", "after a restart the server is excluded from the quorum for max_ttl", set("appendonly", "yes", "appendfsync", "always"))
 		case saves["appendonly"] != "yes":
-			found(true, "appendonly is off", "a restart loses locks that are still held", set("appendonly", "yes", "appendfsync", "always"))
+			found(!quarantined, "appendonly is off", effect("a restart loses locks that are still held"), set("appendonly", "yes", "appendfsync", "always"))
 		case saves["appendfsync"] != "always":
-			found(false, "appendfsync is "+saves["appendfsync"], "a host crash can lose recently acquired locks", set("appendfsync", "always"))
+			found(false, "appendfsync is "+saves["appendfsync"], effect("a host crash can lose recently acquired locks"), set("appendfsync", "always"))
 		case saves["no-appendfsync-on-rewrite"] == "yes":
-			found(false, "no-appendfsync-on-rewrite is yes", "a host crash during an AOF rewrite can lose locks despite appendfsync", set("no-appendfsync-on-rewrite", "no"))
+			found(false, "no-appendfsync-on-rewrite is yes", effect("a host crash during an AOF rewrite can lose locks despite appendfsync"), set("no-appendfsync-on-rewrite", "no"))
 		}
 	} else {
 		all = append(all, checkup.Unchecked(addr+": persistence (appendonly, appendfsync)",
-			"CONFIG GET does not show these settings; a restart may lose locks", "grant +config|get, or as an administrator run: redis-cli CONFIG GET '*append*'"))
+			"CONFIG GET does not show these settings; "+effect("a restart may lose locks"), "grant +config|get, or as an administrator run: redis-cli CONFIG GET '*append*'"))
 	}
 	if most, now := number("maxclients"), number("connected_clients"); most > 0 && now > most/10*9 {
-		found(true, fmt.Sprintf("%d of %d connections are in use", now, most), "at maxclients, new clients cannot acquire locks and reconnecting ones cannot renew them", set("maxclients", strconv.FormatInt(2*most, 10)))
+		found(true, fmt.Sprintf("%d of %d connections are in use", now, most), "at maxclients, new clients cannot acquire locks and reconnecting ones cannot renew them", set("maxclients", strconv.FormatInt(2*max(most, now), 10)))
 	}
 	return all, nil
 }
