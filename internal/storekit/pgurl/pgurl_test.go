@@ -166,3 +166,21 @@ func FuzzConfig(f *testing.F) {
 		}
 	})
 }
+
+func TestFindings_VerifyCAWithoutACA(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	for mode, want := range map[string]int{"verify-ca": 1, "verify-full": 0} {
+		u, err := driver.ParseURL("postgres://127.0.0.1/d?sslmode=" + mode)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := Read(u)
+		config, err := s.Config()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.Findings(config); len(got) != want {
+			t.Errorf("%s: got %+v, want %d findings", mode, got, want)
+		}
+	}
+}
