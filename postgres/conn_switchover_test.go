@@ -26,7 +26,7 @@ func openURL(t testing.TB, url string, opts ...lock.SetupOption) lock.Locker {
 	return l
 }
 
-// lockerWith returns a Locker on a pool whose configuration was changed.
+// lockerWith returns a Locker on a pool whose configuration was changed. Its first lock has to connect.
 func lockerWith(t testing.TB, url string, change func(*pgxpool.Config)) lock.Locker {
 	t.Helper()
 	config, err := pgxpool.ParseConfig(url)
@@ -35,7 +35,9 @@ func lockerWith(t testing.TB, url string, change func(*pgxpool.Config)) lock.Loc
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	must(t, err)
 	t.Cleanup(pool.Close)
-	l, err := New(t.Context(), pool, Options{})
+	st, err := NewBackend(t.Context(), pool, Options{})
+	must(t, err)
+	l, err := lock.New(st)
 	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	return l

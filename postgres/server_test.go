@@ -195,7 +195,9 @@ func TestStandbyAfterFailOver(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	must(t, err)
 	t.Cleanup(pool.Close)
-	l, err := New(t.Context(), pool, Options{})
+	st, err := NewBackend(t.Context(), pool, Options{}) // it has no session yet
+	must(t, err)
+	l, err := lock.New(st)
 	must(t, err)
 	t.Cleanup(func() { must(t, l.Close()) })
 
@@ -225,7 +227,7 @@ func TestDatabaseIsRestored(t *testing.T) {
 	}
 	do("CREATE DATABASE app")
 	url := strings.Replace(s.URL(), "/postgres?", "/app?", 1)
-	l := lockerOn(t, url, Options{})
+	l, _ := withStore(t, url) // it has no session yet
 	for _, step := range []struct{ statement, says string }{
 		{"ALTER DATABASE app ALLOW_CONNECTIONS false", "not currently accepting connections"},
 		{"ALTER DATABASE app RENAME TO old", "does not exist"},
