@@ -15,6 +15,7 @@ const (
 	ForeignRecord Event = "foreign-record" // the record may be that of another schedule
 	WrongTime     Event = "wrong-time"     // other hosts would not pass the same scheduled time
 	NotRecorded   Event = "not-recorded"   // the work has ended without an error, and has no record
+	MissedPeriod  Event = "missed-period"  // the start goes on to a later period
 )
 
 // toleratedSkew is how far another host's clock may be ahead.
