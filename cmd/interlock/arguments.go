@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -29,7 +30,7 @@ func oneName(cmd *cobra.Command, args []string) error {
 	case 1:
 		return checkNames(cmd, args)
 	}
-	return misuse{cmd, fmt.Errorf("expected one lock name, got %d arguments", len(args))}
+	return misuse{cmd, fmt.Errorf("expected one lock name, got %d arguments%s", len(args), misplacedURL(args))}
 }
 
 // checkNames has the rules for the name of a lock or job in every subcommand. A name may be a
@@ -83,15 +84,14 @@ func notTicket(cmd *cobra.Command, arg string) error {
 		return nil
 	}
 	text := "the argument is a ticket, not a lock name; its lock is named " + format.Name(name)
-	switch cmd.Name() {
+	switch typed := typedStores(cmd); cmd.Name() {
 	case "run":
-		text += `; to run under the ticket: interlock run --ticket "$TICKET" -- COMMAND`
+		return correctable{text + "; to run under the ticket", typed.suggest("run", `--ticket "$TICKET" -- COMMAND`)}
 	case "acquire":
-		text += `; to keep it longer: interlock extend --for DURATION "$TICKET"`
+		lasts := cmp.Or(cmd.Flag("for").Value.String(), "DURATION")
+		return correctable{text + "; to keep it longer", typed.suggest("extend", "--for "+lasts+` "$TICKET"`)}
 	case "break":
-		text += `; to free it: interlock release "$TICKET", or interlock break ` + format.ShellWord(name)
-	default:
-		text += "; try: " + cmd.CommandPath() + " " + format.ShellWord(name)
+		return correctable{text + "; pass that name, or free it with", typed.suggest("release", `"$TICKET"`)}
 	}
 	return misuse{cmd, errors.New(text)}
 }
@@ -104,7 +104,7 @@ func oneTicket(cmd *cobra.Command, args []string) error {
 	case 1:
 		return checkTicket(cmd, args[0])
 	}
-	return misuse{cmd, fmt.Errorf("expected one ticket, got %d arguments", len(args))}
+	return misuse{cmd, fmt.Errorf("expected one ticket, got %d arguments%s", len(args), misplacedURL(args))}
 }
 
 // ticketMark is also in a ticket that is damaged, or from a later version.
@@ -122,9 +122,9 @@ func checkTicket(cmd *cobra.Command, ticket string) error {
 	text := `not a ticket: expected the output of "interlock acquire", not the lock's name`
 	switch cmd.Name() {
 	case "run":
-		text += "; to take a lock by name: interlock run NAME -- COMMAND"
+		return correctable{text + "; to take a lock by name", typedStores(cmd).suggest("run", "NAME -- COMMAND")}
 	case "release":
-		text += "; to free a lock without its ticket: interlock break --owner OWNER NAME"
+		return correctable{text + "; to free a lock without its ticket", typedStores(cmd).suggest("break", "--owner OWNER NAME")}
 	}
 	return misuse{cmd, errors.New(text)}
 }

@@ -39,7 +39,7 @@ A warm-up comes first. With 5 rounds or more, the report names the differences t
 within their own spread, and so may be noise.
 
 Its locks are named bench/..., and are all released. Other users can see a password in
---url, but not in LOCK_URL.
+an argument, but not in LOCK_URL.
 
 Exit codes:
 
@@ -53,18 +53,20 @@ func newBench(code *int) *cobra.Command {
 	var page string
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:     "bench [flags]",
+		Use:     "bench [flags] [URL...]",
 		Short:   "Benchmark stores side by side",
 		Long:    benchLong,
 		Example: "  interlock bench --url redis://localhost:6379 --url etcd://localhost:2379 --html report.html",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Args:    onlyURLs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			urls = append(urls, args...)
 			if len(urls) == 0 {
 				url, err := storeURL(cmd, "")
 				if err != nil {
 					return err
 				}
 				urls = []string{url}
+				warnOfUnusedSecond(cmd)
 			}
 			err := compare(cmd.OutOrStdout(), urls, w, page, asJSON)
 			if isMisuse(err) {
@@ -79,7 +81,7 @@ func newBench(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringArrayVar(&urls, "url", nil, "store URL, such as redis://host:6379; repeat for each store (default $LOCK_URL)")
+	f.StringArrayVar(&urls, "url", nil, "store URL, like an argument; may be repeated (default $LOCK_URL)")
 	f.IntVar(&w.Rounds, "rounds", 7, "number of rounds")
 	w.For = 60 * time.Millisecond
 	f.Var((*durationFlag)(&w.For), "for", "duration of each measurement in a round")
@@ -128,19 +130,19 @@ func measure(ctx context.Context, urls []string, o evaluate.Options) (*evaluate.
 	var names []string
 	lockers, urlOf := map[string]lock.Locker{}, map[string]string{}
 	o.Peers, o.Servers = map[string]lock.Locker{}, map[string]string{}
-	for _, given := range urls {
+	for i, given := range urls {
 		url, err := withoutParams(given, holdParams...)
 		if err != nil {
-			return nil, err
+			return nil, ofStore(positionOf(i, urls), err)
 		}
 		l, err := openStore(ctx, url)
 		if err != nil {
-			return nil, err
+			return nil, ofStore(positionOf(i, urls), err)
 		}
 		defer l.Close()
 		peer, err := openStore(ctx, url, lock.Logger(slog.New(slog.DiscardHandler)))
 		if err != nil {
-			return nil, err
+			return nil, ofStore(positionOf(i, urls), err)
 		}
 		defer peer.Close()
 		name := l.Guarantees().Backend

@@ -60,11 +60,12 @@ type breakOptions struct {
 func newBreak(code *int) *cobra.Command {
 	var o breakOptions
 	cmd := &cobra.Command{
-		Use:     "break [flags] NAME",
-		Short:   "Revoke a lock from a stuck holder",
-		Long:    breakLong,
-		Example: "  interlock break nightly-report\n" + `  interlock break --owner "run $RUN_ID" deploy`,
-		Args:    oneName,
+		Use:        "break [flags] NAME",
+		Short:      "Revoke a lock from a stuck holder",
+		Long:       breakLong,
+		Example:    "  interlock break nightly-report\n" + `  interlock break --owner "run $RUN_ID" deploy`,
+		Args:       oneName,
+		SuggestFor: []string{"unlock"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.check(cmd); err != nil {
 				return misuse{cmd, err}
@@ -76,6 +77,7 @@ func newBreak(code *int) *cobra.Command {
 					return 0, err
 				}
 				if !isHeld(all) {
+					warnIfStoreURL(cmd, args[0])
 					fmt.Fprintf(cmd.ErrOrStderr(), "%s is not held\n", format.Name(args[0]))
 					return exitcode.Free, nil
 				}

@@ -52,7 +52,7 @@ func newCopyRecords(code *int) *cobra.Command {
 			if o.second == "" {
 				return misuse{cmd, errors.New("missing second store URL: set LOCK_SECOND_URL, or pass --second-url")}
 			}
-			r, endLog := o.begin()
+			r, endLog := o.begin(cmd)
 			defer endLog()
 			ctx, interrupted := interruptible()
 			*code = o.copyAll(ctx, r, cmd, names)
@@ -64,7 +64,7 @@ func newCopyRecords(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	f.Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
 	o.secondFlag(cmd)
 	f.Var(&o.wait, "wait", `how long to wait in all for running jobs and the stores, or "forever" (default: try once)`)
 	f.BoolVar(&o.json, "json", false, "print one JSON object per NAME, and log JSON to standard error")
@@ -101,6 +101,8 @@ func (o *copyOptions) copyAll(ctx context.Context, r *report.Reporter, cmd *cobr
 		switch {
 		case errors.Is(err, lock.ErrHeld):
 			result, text, code = "held", "not copied, because the job is running: repeat with --wait", max(code, notAcquired(r, cmd, err))
+		case errors.Is(err, lock.ErrUnsupported) && code == exitcode.Misuse: // reported for an earlier name
+			result, text = "failed", "not copied"
 		case err != nil:
 			result, text, code = "failed", "not copied", max(code, notAcquired(r, cmd, err))
 		case last.IsZero():

@@ -60,11 +60,15 @@ func newDoctor(code *int) *cobra.Command {
 				return err
 			}
 			ctx, interrupted := interruptible()
-			for _, url := range urls {
-				*code = max(*code, examine(ctx, cmd, &examined{url: url}, asJSON))
+			for i, url := range urls {
+				*code = max(*code, examine(ctx, cmd, &examined{url: url, position: positionOf(i, urls)}, asJSON))
 			}
 			if len(urls) == 0 {
-				*code = examineMove(ctx, cmd, s, jobs, asJSON)
+				typed := typedStores(cmd)
+				if len(args) > len(jobs) { // the first store is an argument
+					typed.url = s.url
+				}
+				*code = examineMove(ctx, cmd, s, typed, jobs, asJSON)
 			}
 			if s := interrupted(); s != nil {
 				*code = exitcode.OfSignal(s)
@@ -114,20 +118,31 @@ func doctorArgs(cmd *cobra.Command, s *stores, flagURLs, args []string) (urls, j
 
 // examined is a store that doctor checks.
 type examined struct {
-	url  string
-	role string // in a move: "first" or "second"
+	url      string
+	role     string // in a move: "first" or "second"
+	position string // among several stores, such as "URL 2" or "second URL"
 
 	// checkUp sets these.
 	scheme string
 	traits driver.Traits // zero if the store did not open
+
+	grave bool // examine has printed a grave problem
 }
 
 // label names the store in messages.
 func (e *examined) label() string {
-	if e.role == "" {
+	if e.position == "" {
 		return e.scheme
 	}
-	return e.scheme + " (" + e.role + " URL)"
+	return e.scheme + " (" + e.position + ")"
+}
+
+// heading is label with the address, which errors have already and findings may lack.
+func (e *examined) heading() string {
+	if server := serverOf(e.url); server != "" && e.position != "" {
+		return e.label() + " at " + server
+	}
+	return e.label()
 }
 
 // examine checks one store, prints its findings, and returns the exit code.
@@ -136,11 +151,12 @@ func examine(ctx context.Context, cmd *cobra.Command, e *examined, asJSON bool) 
 	defer cancel()
 	all, err := e.checkUp(ctx)
 	if errors.Is(err, lock.ErrInvalid) {
-		if e.role != "" {
-			err = fmt.Errorf("%s URL: %w", e.role, err)
+		if e.role == "" && e.url != "" && !strings.ContainsAny(e.url, "/.:=") {
+			err = fmt.Errorf("%w; the name of a job needs --second-url or LOCK_SECOND_URL", err)
 		}
-		return reportMisuse(report.Text(), cmd, err)
+		return reportMisuse(report.Text(), cmd, ofStore(e.position, err))
 	}
+	e.grave = slices.ContainsFunc(all, func(f checkup.Finding) bool { return f.Grave })
 	if perr := printFindings(cmd.OutOrStdout(), e, all, err == nil, asJSON); perr != nil {
 		report.Text().Fail("output", perr.Error())
 		return exitcode.OS
@@ -181,7 +197,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	e.scheme = u.Scheme
 	opts := lockerOptions(u)
 	s, err := open.Open(checkup.ReadOnly(ctx), u)
-	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
+	if errors.Is(err, lock.ErrUnsupported) || reachedReplica(err) {
 		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}}, nil
 	} else if err != nil {
 		return nil, err
@@ -199,6 +215,11 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	}
 	found, err := patient.Checkup(ctx)
 	return append(all, found...), err
+}
+
+// reachedReplica compares text, since that is all that an error about several addresses keeps of each.
+func reachedReplica(err error) bool {
+	return errors.Is(err, checkup.ErrReplica) || errors.Is(err, lock.ErrUnavailable) && strings.Contains(err.Error(), checkup.ErrReplica.Error())
 }
 
 // lockerOptions reads the parameters of u that must fit the store's limits.
@@ -233,12 +254,16 @@ func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSO
 	}
 	var b strings.Builder
 	switch {
+	case len(all) == 0 && whole && e.scheme == "memory":
+		fmt.Fprintf(&b, "%s: no problems found, but %s\n", e.heading(), memoryLimit)
+	case len(all) == 0 && whole && e.scheme == "file":
+		fmt.Fprintf(&b, "%s: no problems found, but its locks exclude no other host\n", e.heading())
 	case len(all) == 0 && whole:
-		fmt.Fprintf(&b, "%s: no problems found\n", e.label())
+		fmt.Fprintf(&b, "%s: no problems found\n", e.heading())
 	case whole && !hasProblem(all):
-		fmt.Fprintf(&b, "%s: no problems found, but some checks were skipped\n", e.label())
-	case e.role != "" && len(all) > 0:
-		fmt.Fprintf(&b, "%s:\n", e.label())
+		fmt.Fprintf(&b, "%s: no problems found, but some checks were skipped\n", e.heading())
+	case e.position != "" && len(all) > 0:
+		fmt.Fprintf(&b, "%s:\n", e.heading())
 	}
 	for _, f := range all {
 		b.WriteString(findingText(f))

@@ -45,15 +45,15 @@ func moveProblem(what, why, mend string) moveFinding {
 var noWarnings = lock.Logger(slog.New(slog.DiscardHandler))
 
 // examineMove checks each store and then the pair, and returns the exit code.
-func examineMove(ctx context.Context, cmd *cobra.Command, s stores, jobs []string, asJSON bool) int {
-	first, second := &examined{url: s.url, role: "first"}, &examined{url: s.second, role: "second"}
+func examineMove(ctx context.Context, cmd *cobra.Command, s, typed stores, jobs []string, asJSON bool) int {
+	first, second := &examined{url: s.url, role: "first", position: "first URL"}, &examined{url: s.second, role: "second", position: "second URL"}
 	code := max(examine(ctx, cmd, first, asJSON), examine(ctx, cmd, second, asJSON))
 	r := report.Text()
 	if first.traits.Backend == "" || second.traits.Backend == "" {
 		r.Warn("move", "the move was not checked, because a store did not open")
 		return code
 	}
-	all, err := checkMove(ctx, first, second, jobs)
+	all, err := checkMove(ctx, first, second, typed, jobs)
 	if err := printMove(cmd.OutOrStdout(), all, asJSON); err != nil {
 		r.Fail("output", err.Error())
 		return exitcode.OS
@@ -67,20 +67,30 @@ func examineMove(ctx context.Context, cmd *cobra.Command, s stores, jobs []strin
 	return code
 }
 
-func checkMove(ctx context.Context, first, second *examined, jobs []string) ([]moveFinding, error) {
+func checkMove(ctx context.Context, first, second *examined, typed stores, jobs []string) ([]moveFinding, error) {
 	differences := slices.Concat(compareStores(second, first), compareStores(first, second))
 	err := checkPair(ctx, first, second)
 	if isMisuse(err) {
-		f := moveProblem(err.Error(), "no program gets a lock with these two URLs", "correct them, and repeat doctor for the token base and the records")
+		f := moveProblem(refusalText(err, first, second), "no program gets a lock with these two URLs", "correct them, and repeat doctor for the token base and the records")
 		f.Grave = true
 		return append(differences, f), nil
 	}
 	if err != nil {
 		return differences, err
 	}
-	records, err := checkRecords(ctx, first, second, jobs)
+	records, err := checkRecords(ctx, first, second, typed, jobs)
 	opens := moveNote("the two URLs work together", "")
 	return slices.Concat([]moveFinding{opens}, differences, checkTokens(ctx, first, second), records), err
+}
+
+// refusalText says why the pair does not open. A server's problem stands under its store already.
+func refusalText(err error, both ...*examined) string {
+	for _, e := range both {
+		if e.grave && errors.Is(err, lock.ErrUnsupported) && strings.HasPrefix(err.Error(), e.position+": ") {
+			return e.label() + " does not open until its problems are fixed"
+		}
+	}
+	return err.Error()
 }
 
 // checkPair opens both stores as a program would.
@@ -166,7 +176,7 @@ func reach(t driver.Traits) int {
 }
 
 // checkRecords says for each job whether both stores have its record.
-func checkRecords(ctx context.Context, first, second *examined, jobs []string) (all []moveFinding, err error) {
+func checkRecords(ctx context.Context, first, second *examined, typed stores, jobs []string) (all []moveFinding, err error) {
 	if len(jobs) == 0 {
 		return nil, nil
 	}
@@ -202,7 +212,7 @@ func checkRecords(ctx context.Context, first, second *examined, jobs []string) (
 			all = append(all, moveNote(fmt.Sprintf("both stores have the record of %s, %s", name, jobrun.Format(latest)), ""))
 		default:
 			all = append(all, moveProblem(fmt.Sprintf("the record of %s, %s, has not reached %s", name, jobrun.Format(latest), behind.label()),
-				repeats, "with both URLs, run: interlock copy-records "+format.ShellWord(job)))
+				repeats, typed.suggest("copy-records", format.ShellWord(job))))
 		}
 	}
 	return all, nil

@@ -4,6 +4,7 @@ package main
 
 import (
 	"math"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestJudgeTokens_EachStep_GivesItsAdvice(t *testing.T) {
@@ -55,5 +58,16 @@ func TestLacks_WeakerStore_NamesEachDifference(t *testing.T) {
 	}
 	if got := slices.Concat(lacks(strong, weak), lacks(weak, weak)); len(got) > 0 {
 		t.Errorf("a store that is no weaker lacks %q", got)
+	}
+}
+
+func TestDoctor_NameWithReplicaAndDeadMaster_IsFinding(t *testing.T) {
+	master := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
+	_, port, err := net.SplitHostPort(testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: master}).Addr())
+	expect.OK(t, err)
+	dns.Set("redis.test", "127.0.0.2", "127.0.0.1")
+	e := examined{url: "redis://redis.test:" + port}
+	if all, err := e.checkUp(expect.Context(t)); err != nil || !hasProblem(all) || !strings.Contains(all[0].What, "is a replica") {
+		t.Errorf("got %+v and %v, want the replica as a problem", all, err)
 	}
 }

@@ -53,6 +53,7 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 	last, unreadable := lastSuccess(ctx, readOnly, name, attemptTimeout)
 	switch {
 	case unreadable == nil && last.IsZero():
+		warnIfStoreURL(cmd, name)
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s has no record\n", format.Name(name))
 		return exitcode.NoRecord, nil
 	case isMisuse(unreadable), errors.Is(unreadable, lock.ErrUnavailable), errors.Is(unreadable, context.DeadlineExceeded):

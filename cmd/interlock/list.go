@@ -29,7 +29,7 @@ func newList(code *int) *cobra.Command {
 		Short:   "List held locks, oldest first",
 		Long:    listLong,
 		Example: "  interlock list\n  interlock list -n 10 cron:",
-		Args:    cobra.MatchAll(cobra.MaximumNArgs(1), checkPrefix),
+		Args:    checkPrefix,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if most < 0 {
 				return misuse{cmd, fmt.Errorf("-n must not be negative, got %d", most)}
@@ -72,6 +72,9 @@ func newList(code *int) *cobra.Command {
 
 // checkPrefix is checkNames for a PREFIX, which may be empty.
 func checkPrefix(cmd *cobra.Command, args []string) error {
+	if len(args) > 1 {
+		return misuse{cmd, fmt.Errorf("expected at most one prefix, got %d arguments%s", len(args), misplacedURL(args))}
+	}
 	if len(args) == 0 || args[0] == "" {
 		return nil
 	}

@@ -30,6 +30,7 @@ type lockOptions struct {
 	quiet        bool
 	conflictCode int
 
+	typed         stores    // for suggested commands
 	ignoreMinHold bool      // of the URLs
 	deadline      time.Time // of --wait
 }
@@ -42,7 +43,8 @@ func (o *lockOptions) checkConflictCode() error {
 }
 
 // begin starts the time of --wait, and the log.
-func (o *lockOptions) begin() (r *report.Reporter, endLog func()) {
+func (o *lockOptions) begin(cmd *cobra.Command) (r *report.Reporter, endLog func()) {
+	o.typed = typedStores(cmd)
 	o.deadline = time.Now().Add(o.wait.d)
 	// If nobody reads the output any more, interlock must not die while it has a lock.
 	notify(make(chan os.Signal, 1), syscall.SIGPIPE)
@@ -155,6 +157,9 @@ func (o *lockOptions) open(ctx context.Context, r *report.Reporter, opts ...lock
 		l, err = s.dial(ctx, opts...)
 		return err
 	})
+	if err == nil {
+		s.warnOfMemory(r)
+	}
 	return l, err
 }
 
@@ -210,13 +215,13 @@ func (o *lockOptions) failed(r *report.Reporter, cmd *cobra.Command, err error) 
 
 // notAcquired reports why the lock was not acquired, and returns the exit code.
 func notAcquired(r *report.Reporter, cmd *cobra.Command, err error) int {
-	switch {
-	case errors.Is(err, jobrun.ErrMissed):
-		r.Fail("missed", err.Error()+"; to run it anyway, add --rerun")
-		return exitcode.Missed
-	case errors.Is(err, errBlocked):
+	switch missed, isMissed := errors.AsType[*jobrun.MissedError](err); {
+	case errors.Is(err, jobrun.ErrBlocked), errors.Is(err, errOtherJob):
 		r.Warn("held", err.Error())
 		return exitcode.Held
+	case isMissed:
+		r.Fail("missed", err.Error()+"; to run it anyway, add --rerun --scheduled "+jobrun.Format(missed.Period))
+		return exitcode.Missed
 	case errors.Is(err, lock.ErrHeld):
 		r.Skipped("held", err.Error())
 		return exitcode.Held

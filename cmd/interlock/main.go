@@ -41,7 +41,7 @@ func main() {
 			args[i] = redact.URLsIn(arg).Hide(arg)
 		}
 	}
-	if cmd, err := root.ExecuteC(); err != nil {
+	if cmd, err := execute(root, args); err != nil {
 		r := report.New(report.Options{JSON: jsonWanted(args)})
 		r.Secrets = redact.URLsIn(args...)
 		code = reportMisuse(r, cmd, err)
@@ -49,14 +49,32 @@ func main() {
 	os.Exit(code)
 }
 
+// execute runs root, after the checks that cobra lacks.
+func execute(root *cobra.Command, args []string) (*cobra.Command, error) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	switch cmd, rest, err := root.Find(args); {
+	case cmd.Name() == "run":
+		if err := checkDashes(rest); err != nil {
+			return cmd, err
+		}
+	case len(rest) == 0, strings.HasPrefix(rest[0], "-"), strings.HasPrefix(rest[0], cobra.ShellCompRequestCmd):
+	case err != nil, cmd.Name() == "completion": // which would print its help as the script
+		return cmd, unknownCommand(cmd, rest[0])
+	}
+	return root.ExecuteC()
+}
+
 // newRoot returns the command with its subcommands, which put their exit code in code.
 func newRoot(code *int) *cobra.Command {
 	root := &cobra.Command{
-		Use:           "interlock",
-		Short:         "Distributed locks on the store that you already run",
-		SilenceErrors: true,
-		SilenceUsage:  true,
-		Version:       version(),
+		Use:                "interlock",
+		Short:              "Distributed locks on the store that you already run",
+		SilenceErrors:      true,
+		SilenceUsage:       true,
+		DisableSuggestions: true, // see unknownCommand
+		PersistentPreRun:   warnOfDroppedURLs,
+		Version:            version(),
 	}
 	root.AddCommand(newRun(code), newAcquire(code), newExtend(code), newRelease(code), newStatus(code), newList(code), newWatch(code), newBreak(code), newForget(code), newCopyRecords(code), newDoctor(code), newBench(code), newTorture(code), newMan())
 	supervise.AddGuard(root, code)
@@ -67,6 +85,12 @@ func newRoot(code *int) *cobra.Command {
 // flagError drops the cause if a URL was given to the wrong flag: parsers quote arbitrary
 // parts of their input. It also replaces the text of package strconv.
 func flagError(cmd *cobra.Command, err error) error {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		name, _, _ := strings.Cut(cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName()), "=")
+		if len(name) > 1 {
+			err = fmt.Errorf("%w%s", err, similarFlags(cmd, name))
+		}
+	}
 	bad, ok := errors.AsType[*pflag.InvalidValueError](err)
 	if !ok {
 		return misuse{cmd, err}
@@ -82,14 +106,6 @@ func flagError(cmd *cobra.Command, err error) error {
 		err = fmt.Errorf("--%s is out of range: %q", flag.Name, bad.GetValue())
 	}
 	return misuse{cmd, err}
-}
-
-// noArgs refuses arguments to a command that takes its store from --url.
-func noArgs(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return misuse{cmd, errors.New("unexpected argument: pass the store in --url or LOCK_URL")}
-	}
-	return nil
 }
 
 // archiveVersion is set by scripts/archives, through the linker.
@@ -146,6 +162,10 @@ func jsonWanted(args []string) bool {
 func reportMisuse(r *report.Reporter, cmd *cobra.Command, err error) int {
 	if m, ok := errors.AsType[misuse](err); ok {
 		cmd = m.cmd
+	}
+	if c, ok := errors.AsType[correctable](err); ok {
+		r.Suggest("misuse", strings.TrimSuffix(err.Error(), c.command), c.command)
+		return exitcode.Misuse
 	}
 	r.Fail("misuse", err.Error()+" (see "+cmd.CommandPath()+" --help)")
 	return exitcode.Misuse

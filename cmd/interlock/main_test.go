@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/nameserver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -21,11 +22,15 @@ import (
 // waitTimeout bounds every wait for something that must come.
 const waitTimeout = 30 * time.Second
 
+// dns answers all look-ups of the test process.
+var dns *nameserver.Server
+
 func TestMain(m *testing.M) {
 	if os.Args[0] == "interlock" {
 		main()
 	}
 	testserver.IsolateAWS()
+	dns = nameserver.Install()
 	_ = flag.Set("test.parallel", "4") // they wait most of the time
 	os.Exit(m.Run())
 }

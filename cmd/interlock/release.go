@@ -17,11 +17,12 @@ later holder.
 func newRelease(code *int) *cobra.Command {
 	var o ticketOptions
 	cmd := o.command(&cobra.Command{
-		Use:     "release [flags] TICKET",
-		Short:   "Release the lock of a ticket",
-		Long:    releaseLong,
-		Example: `  interlock release "$TICKET"`,
-		Args:    oneTicket,
+		Use:        "release [flags] TICKET",
+		Short:      "Release the lock of a ticket",
+		Long:       releaseLong,
+		Example:    `  interlock release "$TICKET"`,
+		Args:       oneTicket,
+		SuggestFor: []string{"unlock"},
 	}, code, o.releaseTicket)
 	o.resumeFlags(cmd)
 	return cmd

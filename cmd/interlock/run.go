@@ -1,9 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -93,7 +93,8 @@ func newRun(code *int) *cobra.Command {
   LOCK_URL='redis://10.0.0.5:6379' interlock run --once-per 1h cron:mail -- mail-queue
   interlock run --once-per 1d --lock db --wait 2h full-backup -- ./backup.sh
   interlock run --ticket "$TICKET" -- make deploy`,
-		Args: cobra.MatchAll(checkRunArgs, o.checkLocks),
+		Args:       cobra.MatchAll(checkRunArgs, o.checkLocks),
+		SuggestFor: []string{"lock", "exec"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dash := cmd.ArgsLenAtDash()
 			if dash > 0 {
@@ -120,7 +121,7 @@ func newRun(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL, else file://)")
+	f.Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL, else file://)")
 	o.secondFlag(cmd)
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
@@ -139,30 +140,35 @@ func newRun(code *int) *cobra.Command {
 	f.IntVar(&o.slots, "slots", 1, "use a semaphore with this many slots")
 	f.StringVar(&o.owner, "owner", "", "label shown by status (default HOST:PID)")
 	f.BoolVar(&o.json, "json", false, "log JSON to standard error")
-	f.BoolVarP(&o.quiet, "quiet", "q", false, "do not report that NAME is held or the job is done; warnings still show")
+	f.BoolVarP(&o.quiet, "quiet", "q", false, "do not report that NAME is held or the job is done; warnings and missed periods still show")
 	return cmd
 }
+
+const (
+	runUsage    = "; usage: interlock run NAME -- COMMAND"
+	ticketUsage = `; usage: interlock run --ticket "$TICKET" -- COMMAND`
+)
 
 func checkRunArgs(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Changed("ticket") {
 		if cmd.ArgsLenAtDash() != 0 || len(args) == 0 {
-			return misuse{cmd, errors.New(`expected a ticket, no lock name, and a command; usage: interlock run --ticket "$TICKET" -- COMMAND`)}
+			return misuse{cmd, errors.New("expected a ticket, no lock name, and a command" + ticketUsage)}
 		}
 		return nil
 	}
-	usage := "; usage: interlock run NAME -- COMMAND"
+	usage := runUsage
 	if strings.Contains(cmd.Flag("url").Value.String()+cmd.Flag("second-url").Value.String(), "?") {
 		usage += "; put the URL in quotes if it has an '&'"
 	}
 	switch dash := cmd.ArgsLenAtDash(); {
-	case len(args) == 0:
+	case len(args) == 0, dash == 0:
 		return misuse{cmd, errors.New("missing lock name" + usage)}
 	case dash < 0 && len(args) == 1:
 		return misuse{cmd, errors.New("missing command" + usage)}
-	case dash < 0:
-		return misuse{cmd, fmt.Errorf("missing -- before the command; try: %s %s -- %s", cmd.CommandPath(), strconv.Quote(args[0]), strconv.Quote(args[1]))}
+	case dash < 0: // checkDashes reports this, unless "--" is a flag's value
+		return misuse{cmd, errors.New("missing -- before the command, or a flag's value before --" + usage)}
 	case dash != 1:
-		return misuse{cmd, fmt.Errorf("expected one lock name before --, got %d arguments", dash)}
+		return misuse{cmd, fmt.Errorf("expected one lock name before --, got %d arguments%s", dash, cmp.Or(misplacedURL(args[:dash]), usage))}
 	case len(args) == 1:
 		return misuse{cmd, errors.New("missing command after --")}
 	}

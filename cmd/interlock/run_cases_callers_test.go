@@ -44,8 +44,8 @@ var caseResults = []struct {
 	{"lost", lock.ErrLost, 79, ""},
 	{"failed", errCaseJob, 3, ""},
 	{"stopped", context.Canceled, 143, ""},
-	{"missed", once.ErrMissed, 80, ""},
 	{"held", lock.ErrHeld, 75, ""},
+	{"missed", once.ErrMissed, 80, ""},
 	{"unavailable", lock.ErrUnavailable, 69, ""},
 	{"invalid", lock.ErrInvalid, 64, ""},
 }
@@ -121,7 +121,7 @@ func caseWarnings(log string) string {
 	for text := range strings.Lines(log) {
 		var line struct{ Level, Msg, Event string }
 		json.Unmarshal([]byte(text), &line)
-		for _, event := range []string{"foreign-record", "future-record", "not-recorded", "wrong-time"} {
+		for _, event := range []string{"foreign-record", "future-record", "missed-period", "not-recorded", "wrong-time"} {
 			if line.Level == "WARN" && (line.Msg == event || line.Event == event) {
 				events = append(events, event)
 			}

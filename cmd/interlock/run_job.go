@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -52,7 +53,7 @@ var runJob = (*supervise.Job).Run
 
 // run takes the lock, runs the command under it, and returns the exit code.
 func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
-	r, endLog := o.begin()
+	r, endLog := o.begin(cmd)
 	defer endLog()
 	if code := findCommand(r, argv[0]); code != 0 {
 		return code
@@ -204,12 +205,22 @@ func (o *runOptions) lossText(name string, err error, end supervise.Ending) stri
 	}
 	text := fmt.Sprintf("lock %q could not be renewed in time", name)
 	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
-		text = lostErr.Error()
+		text = causeOnce(lostErr)
 	}
 	if end.Aborted {
 		return text + "; command terminated"
 	}
 	return text
+}
+
+// causeOnce returns err's text. That of a pair includes its store's own LostError, with the same cause.
+func causeOnce(err *lock.LostError) string {
+	bare := (&lock.LostError{Name: err.Name, Cause: err.Cause}).Error()
+	detail, ok := strings.CutPrefix(err.Error(), bare)
+	if !ok {
+		return err.Error()
+	}
+	return bare + strings.NewReplacer(": "+bare, "", ": "+err.Cause.String(), "").Replace(detail)
 }
 
 // findCommand checks that the command can be executed, before run takes the lock.
@@ -218,7 +229,13 @@ func findCommand(r *report.Reporter, command string) int {
 	case err == nil:
 		return 0
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		r.Fail("command", redact.URLsIn(command).Hide(err.Error()))
+		text := redact.URLsIn(command).Hide(err.Error())
+		if strings.HasPrefix(command, "-") {
+			text += "; the flags of interlock go before --"
+		} else if strings.Contains(command, " ") {
+			text += "; if this is a line for a shell, put sh -c before it"
+		}
+		r.Fail("command", text)
 		return exitcode.NotFound
 	default:
 		r.Fail("command", redact.URLsIn(command).Hide(err.Error()))

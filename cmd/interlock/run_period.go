@@ -26,7 +26,7 @@ type periodSource struct {
 func newPeriodSource(o *runOptions) (lockSource, error) {
 	j := jobrun.Job{
 		Name: o.name, Locks: o.locks, Schedule: o.period.Next, Started: time.Now(), StartWithin: o.startWithin,
-		Wait: o.wait.forever || o.wait.d > 0, Rerun: o.rerun,
+		Wait: o.wait.forever || o.wait.d > 0, Rerun: o.rerun, InspectHolder: true,
 	}
 	if o.scheduled.IsSet() {
 		j.Scheduled = o.period.At(o.scheduled)
@@ -40,7 +40,9 @@ func newPeriodSource(o *runOptions) (lockSource, error) {
 func (s *periodSource) take(ctx context.Context, r *report.Reporter, l lock.Locker) (grant, error) {
 	waiter := &jobLocker{Locker: l, options: &s.lockOptions, report: r, job: s.name}
 	s.job.Locker, s.job.OnEarly = waiter, waiter.awaitPeriod
-	s.job.Warn = func(event jobrun.Event, text string) { r.Warn(string(event), "warning: "+text+advice(event, s.name)) }
+	s.job.Warn = func(event jobrun.Event, text string) {
+		r.Warn(string(event), "warning: "+text+advice(event, s.typed, s.name))
+	}
 	endWait := r.Await(format.Name(s.name), waiter.reason)
 	a, err := s.job.Begin(ctx)
 	endWait()
@@ -78,24 +80,24 @@ func (s *periodSource) reportSkip(r *report.Reporter, a *jobrun.Attempt) {
 }
 
 // advice returns what the user can do about a warning for the job name, as the end of a sentence.
-func advice(event jobrun.Event, name string) string {
+func advice(event jobrun.Event, typed stores, name string) string {
 	return map[jobrun.Event]string{
-		jobrun.FutureRecord:  fmt.Sprintf("; check the hosts' clocks, then remove the record with: interlock forget %q", name),
+		jobrun.FutureRecord:  "; check the hosts' clocks, then remove the record with: " + typed.suggest("forget", format.ShellWord(name)),
 		jobrun.ForeignRecord: "; unless the schedule has just changed, give each schedule its own name, and keep them apart with --lock",
 	}[event]
 }
 
-// errBlocked marks an ErrHeld that --quiet must not hide, since the holder does not run this job.
-var errBlocked = errors.New("no host is running the job")
+// errOtherJob marks an ErrHeld that --quiet must not hide, since the holder does not run this job.
+var errOtherJob = errors.New("no host is running the job")
 
-// explain adds errBlocked to err if another job has a lock of --lock.
+// explain adds errOtherJob to err if another job has a lock of --lock.
 func (s *periodSource) explain(ctx context.Context, l lock.Locker, err error) error {
 	held, ok := errors.AsType[*lock.HeldError](err)
 	// Locks are taken in byte order, so whoever runs this job has a later one only with the job's own.
-	if !ok || held.Name == s.name || held.Name < s.name && s.runsElsewhere(ctx, l) {
+	if !ok || errors.Is(err, jobrun.ErrBlocked) || held.Name == s.name || held.Name < s.name && s.runsElsewhere(ctx, l) {
 		return err
 	}
-	return fmt.Errorf("%w %q: %w; set --wait to outlast the other job", errBlocked, s.name, err)
+	return fmt.Errorf("%w %q: %w; set --wait to outlast the other job", errOtherJob, s.name, err)
 }
 
 // runsElsewhere reports whether another host has the job's own lock, or has just done the period.

@@ -50,6 +50,7 @@ type statusFlags struct {
 
 	period  period.Period
 	overdue time.Duration
+	typed   stores // for suggested commands
 }
 
 func newStatus(code *int) *cobra.Command {
@@ -65,9 +66,13 @@ func newStatus(code *int) *cobra.Command {
 			if o.period.IsSet() != cmd.Flags().Changed("overdue") {
 				return misuse{cmd, errors.New("--once-per and --overdue go together, as in --once-per 1h --overdue 10m")}
 			}
+			o.typed = typedStores(cmd)
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
 				return o.status(ctx, cmd.OutOrStdout(), l, args[0])
 			})
+			if *code == exitcode.Free {
+				warnIfStoreURL(cmd, args[0])
+			}
 			return nil
 		},
 	}
@@ -95,7 +100,7 @@ func (o *statusFlags) status(ctx context.Context, w io.Writer, l lock.Locker, na
 		} else {
 			err = o.show(w, all)
 		}
-		fmt.Fprint(w, state.text())
+		fmt.Fprint(w, state.text(o.typed))
 	}
 	switch {
 	case o.period.IsSet() && state.verdict != jobOK:
@@ -165,7 +170,7 @@ func (o *statusFlags) stateAt(now time.Time, name string, last time.Time) jobSta
 	return s
 }
 
-func (s jobState) text() string {
+func (s jobState) text(typed stores) string {
 	var text string
 	if !s.last.IsZero() {
 		text = "last success: " + describePeriod(s.last, s.now) + "\n"
@@ -177,10 +182,10 @@ func (s jobState) text() string {
 		text += "overdue: no success for " + describePeriod(s.missed, s.now) + "\n"
 	case jobFuture:
 		text += "the record is in the future, so all periods until then are skipped; if this host's clock is right, " +
-			"remove the record with: interlock forget " + format.ShellWord(s.name) + "\n"
+			"remove the record with: " + typed.suggest("forget", format.ShellWord(s.name)) + "\n"
 	}
 	if s.foreign {
-		text += "the last success is not a time of this schedule" + advice(jobrun.ForeignRecord, s.name) + "\n"
+		text += "the last success is not a time of this schedule" + advice(jobrun.ForeignRecord, typed, s.name) + "\n"
 	}
 	return text
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/environ"
@@ -75,7 +76,7 @@ type stores struct {
 }
 
 func (s *stores) secondFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&s.second, "second-url", "", "the other store during a move (default $LOCK_SECOND_URL)")
+	cmd.Flags().Var(&singleURL{url: &s.second}, "second-url", "the other store during a move (default $LOCK_SECOND_URL)")
 }
 
 // resolve completes the flags from the environment.
@@ -138,4 +139,74 @@ func (s stores) duration(name string, def time.Duration) time.Duration {
 		}
 	}
 	return def
+}
+
+const memoryLimit = "its locks and records exist only in one process, and exclude no other"
+
+// warnOfMemory names a store that cannot protect a command.
+func (s stores) warnOfMemory(r *report.Reporter) {
+	for _, url := range []string{s.url, s.second} {
+		if u, err := driver.ParseURL(url); err == nil && u.Scheme == "memory" {
+			r.Warn("memory-store", "warning: memory:// is for tests: "+memoryLimit)
+			return
+		}
+	}
+}
+
+// onlyURLs checks the arguments of a command that takes stores in place of --url.
+func onlyURLs(cmd *cobra.Command, args []string) error {
+	for _, arg := range args {
+		if !strings.Contains(arg, "://") {
+			return misuse{cmd, errors.New("unexpected argument: expected a store URL, such as redis://host:6379")}
+		}
+	}
+	return nil
+}
+
+// singleURL is the value of a flag for one store. If the flag is repeated, the last counts.
+type singleURL struct {
+	url     *string
+	dropped bool // an earlier one
+}
+
+func (f *singleURL) Type() string   { return "string" }
+func (f *singleURL) String() string { return *f.url }
+
+func (f *singleURL) Set(url string) error {
+	f.dropped = f.dropped || *f.url != "" && *f.url != url
+	*f.url = url
+	return nil
+}
+
+// warnOfDroppedURLs is for a user who expects every --url to count, as with doctor and bench.
+func warnOfDroppedURLs(cmd *cobra.Command, _ []string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if value, ok := f.Value.(*singleURL); ok && value.dropped {
+			report.New(report.Options{JSON: cmd.Flag("json").Value.String() == "true"}).Warn("repeated-url",
+				"warning: --"+f.Name+" is repeated, and only the last one is used")
+		}
+	})
+}
+
+// warnOfUnusedSecond is for bench and torture, which do not test a move.
+func warnOfUnusedSecond(cmd *cobra.Command) {
+	if environ.GivenSecond("") != "" {
+		report.Text().Warn("second-url", "warning: "+cmd.Name()+" ignores LOCK_SECOND_URL; to test that store, pass it in --url")
+	}
+}
+
+// positionOf tells one of several stores from the others, or returns "" for the only one.
+func positionOf(i int, urls []string) string {
+	if len(urls) == 1 {
+		return ""
+	}
+	return fmt.Sprintf("URL %d", i+1)
+}
+
+// ofStore puts a store's position before its error.
+func ofStore(position string, err error) error {
+	if position == "" {
+		return err
+	}
+	return fmt.Errorf("%s: %w", position, err)
 }

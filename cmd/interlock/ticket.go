@@ -13,9 +13,11 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
-var errTicketInMove = errors.New(`tickets do not work during a move, and --second-url or LOCK_SECOND_URL is set: ` +
-	`put the steps under one "interlock run"; to finish a ticket from before the move, name only the store that issued it, ` +
-	`as in: LOCK_SECOND_URL= interlock release --url OLD_URL TICKET`)
+var errTicketInMove = correctable{
+	`tickets do not work during a move, and --second-url or LOCK_SECOND_URL is set: put the steps under one "interlock run"; ` +
+		`to finish a ticket from before the move, name only the store that issued it, as in`,
+	`LOCK_SECOND_URL= interlock release --url "${OLD_URL:?}" "$TICKET"`,
+}
 
 // resume returns the ticket's lock. With --wait it waits while the ticket is in use.
 func (o *lockOptions) resume(ctx context.Context, r *report.Reporter, l lock.Locker, ticket string, opts ...lock.Option) (h *lock.Handle, err error) {
@@ -61,14 +63,14 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 		return nil
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&o.url, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
-	cmd.Flags().StringVar(&o.second, "second-url", "", "must be empty: tickets do not work during a move (default $LOCK_SECOND_URL)")
+	cmd.Flags().Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	cmd.Flags().Var(&singleURL{url: &o.second}, "second-url", "must be empty: tickets do not work during a move (default $LOCK_SECOND_URL)")
 	return cmd
 }
 
 // run opens the store, calls do, and returns the exit code. A signal ends do's ctx.
 func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *report.Reporter, lock.Locker) error) int {
-	r, endLog := o.begin()
+	r, endLog := o.begin(cmd)
 	defer endLog()
 	ctx, interrupted := interruptible()
 	l, err := o.open(ctx, r)

@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
-	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
@@ -48,13 +46,21 @@ func newTorture(code *int) *cobra.Command {
 	var page string
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:     "torture [flags]",
+		Use:     "torture [flags] [URL]",
 		Short:   "Test a store's locks under fault injection",
 		Long:    tortureLong,
 		Example: "  interlock torture --url redis://localhost:6379 --for 1m --html history.html",
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			named := o.URL != ""
+		Args:    onlyURLs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case len(args) > 1, len(args) == 1 && cmd.Flags().Changed("url"):
+				return misuse{cmd, errors.New("torture tests one store at a time")}
+			case len(args) == 1:
+				o.URL = args[0]
+			case o.URL == "":
+				warnOfUnusedSecond(cmd)
+			}
+			typed := stores{url: o.URL}
 			var err error
 			if o.URL, err = storeURL(cmd, o.URL); err != nil {
 				return err
@@ -62,6 +68,7 @@ func newTorture(code *int) *cobra.Command {
 			if o.URL, err = withoutParams(o.URL, holdParams...); err != nil {
 				return err
 			}
+			stores{url: o.URL}.warnOfMemory(report.Text())
 			o.Logger = report.Text().Logger()
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = rand.Uint64()
@@ -95,7 +102,7 @@ func newTorture(code *int) *cobra.Command {
 			} else {
 				err = r.Write(cmd.OutOrStdout())
 				if err == nil {
-					_, err = fmt.Fprintln(cmd.OutOrStdout(), "rerun:   "+again(o, named))
+					_, err = fmt.Fprintln(cmd.OutOrStdout(), "rerun:   "+again(o, typed))
 				}
 			}
 			if err == nil && draw != nil {
@@ -110,7 +117,7 @@ func newTorture(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringVar(&o.URL, "url", "", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	f.Var(&singleURL{url: &o.URL}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
 	o.For = time.Minute
 	f.Var((*durationFlag)(&o.For), "for", "how long to run")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the fault schedule (default random)")
@@ -121,14 +128,10 @@ func newTorture(code *int) *cobra.Command {
 }
 
 // again returns the command that repeats the run. It shows no password.
-func again(o torture.Options, named bool) string {
-	line := "interlock torture"
-	if named {
-		line += " --url '" + strings.ReplaceAll(redact.URL(o.URL), "'", `'\''`) + "'"
-	}
-	line += fmt.Sprintf(" --for %v --seed %d", o.For, o.Seed)
+func again(o torture.Options, typed stores) string {
+	flags := fmt.Sprintf("--for %v --seed %d", o.For, o.Seed)
 	if o.TTL != 0 {
-		line += fmt.Sprintf(" --ttl %v", o.TTL)
+		flags += fmt.Sprintf(" --ttl %v", o.TTL)
 	}
-	return line
+	return typed.suggest("torture", flags)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
 const watchLong = `Watch polls the lock NAME once a second, and prints changes of holder, renewals and the
@@ -35,9 +36,14 @@ func newWatch(code *int) *cobra.Command {
 					if err != nil && !errors.Is(err, lock.ErrUnavailable) {
 						return 0, err
 					}
+					if err == nil && !known && len(all) == 0 {
+						warnIfStoreURL(cmd, args[0])
+					}
 					what, state := "store unavailable, retrying", "unknown"
 					if err == nil {
 						what, state = change(last, all, !known), "free"
+					} else if known && ctx.Err() == nil { // once for each outage
+						report.Text().Warn("unavailable", err.Error())
 					}
 					last, known = all, err == nil // after an outage, say again who has it
 					switch {

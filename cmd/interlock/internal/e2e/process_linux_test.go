@@ -63,7 +63,7 @@ func TestInheritedChildIsLeftAlone(t *testing.T) {
 }
 
 func TestNestedRunWithAClearedEnvironment(t *testing.T) {
-	p := startWith(t, withOwnHome(t), "memory://x", "n", "--", "sh", "-c", `env -i HOME="$HOME" "$0" run m -- /bin/true`, program)
+	p := startWith(t, withOwnHome(t), "file://", "n", "--", "sh", "-c", `env -i HOME="$HOME" "$0" run m -- /bin/true`, program)
 	p.mustEnd(exitcode.Misuse)
 	oneHumanLine(t, p.errors(), "enclosing run")
 }

@@ -73,7 +73,7 @@ func TestRunOncePer_RecordInTheFuture(t *testing.T) {
 			t.Fatal(err)
 		}
 		code, stderr := run(t, url, daily(firstDay, "false", "-q")...)
-		if code != 0 || strings.Contains(stderr, `interlock forget "n"`) != c.warns {
+		if code != 0 || strings.Contains(stderr, "interlock forget --url "+url+" n\n") != c.warns {
 			t.Errorf("%v ahead: exit code %d, %q", c.ahead, code, stderr)
 		}
 	}

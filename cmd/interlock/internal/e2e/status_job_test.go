@@ -56,7 +56,7 @@ func TestStatus_LifeOfRecord(t *testing.T) {
 	check(monitor+" --json", 0, `"job":"ok"`)
 
 	recordSuccess(t, l, "my job", time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC))
-	check("status", exitcode.Free, "interlock forget -- 'my job'\n")
+	check("status", exitcode.Free, "interlock forget --url "+url+" -- 'my job'\n")
 	check(monitor+" --json", exitcode.Overdue, `"job":"future"`)
 	check("forget", 0, "its last success was the period of 2200-01-01T00:00:00Z (in ")
 	check("status --json", exitcode.Free, "")

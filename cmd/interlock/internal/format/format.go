@@ -58,10 +58,8 @@ func Table(rows [][]string, terminal int, cuts ...int) string {
 // Name quotes a name or label that would garble a terminal, and hides a URL's password.
 func Name(s string) string {
 	s = redact.Name(s)
-	for _, r := range s {
-		if !strconv.IsPrint(r) || r == '"' || r == '\\' || r == utf8.RuneError {
-			return strconv.Quote(s)
-		}
+	if !IsPrintable(s) || strings.ContainsAny(s, `"\`) {
+		return strconv.Quote(s)
 	}
 	return s
 }
@@ -88,12 +86,25 @@ var unquotedWord = regexp.MustCompile(`^[\w.:/@+,][\w.:/@+,=-]*$`)
 // "NAME" if the name cannot be shown as it is.
 func ShellWord(name string) string {
 	switch {
-	case Name(name) != name:
+	case redact.Name(name) != name, !IsPrintable(name):
 		return "NAME"
 	case unquotedWord.MatchString(name):
 		return name
 	}
-	return "-- '" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+	return "-- " + Quote(name)
+}
+
+// Quote returns arg as one word of a POSIX shell.
+func Quote(arg string) string {
+	if arg == "--" || unquotedWord.MatchString(strings.TrimLeft(arg, "-")) {
+		return arg
+	}
+	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+}
+
+// IsPrintable reports whether a terminal shows s as it is, on one line.
+func IsPrintable(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError })
 }
 
 // IsTerminal reports whether f is a terminal.
@@ -110,7 +121,7 @@ func Columns(f *os.File) int {
 	return 80
 }
 
-// OneLine joins the lines of a message.
+// OneLine joins the lines of a message, without those that repeat the one before.
 func OneLine(text string) string {
 	var lines []string
 	for line := range strings.Lines(text) {
@@ -118,5 +129,5 @@ func OneLine(text string) string {
 			lines = append(lines, line)
 		}
 	}
-	return strings.Join(lines, "; ")
+	return strings.NewReplacer(":\n", ": ", "\n", "; ").Replace(strings.Join(slices.Compact(lines), "\n"))
 }

@@ -30,3 +30,10 @@ func TestName_OddOrSecret_IsSafeToPrintAndPaste(t *testing.T) {
 		}
 	}
 }
+
+func TestOneLine_ListOfAttempts_HasEachOnce(t *testing.T) {
+	const want = "failed to connect: a: refused; b: refused"
+	if got := OneLine("failed to connect:\n\ta: refused\n\ta: refused\n\tb: refused\n"); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

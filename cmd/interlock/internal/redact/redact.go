@@ -115,21 +115,22 @@ func matchLen(text, secret string) int {
 // Name hides the password of a name or label that is a URL.
 func Name(s string) string { return PasswordsIn(s).Hide(s) }
 
-// URL returns the URL of a store that has accepted it, without its secrets.
-func URL(url string) string {
+// secretHint matches a ticket, and the usual ways to give a program a password.
+var secretHint = regexp.MustCompile(`(?i)pass|pasw|pwd|pw=|secret|token\b|key\b|auth|bearer|credential|^-p|^(-u|--user)$|\bilk\d`)
+
+// MayBeSecret reports whether an argument of another program is, or announces, a likely secret.
+func MayBeSecret(arg string) bool { return len(URLsIn(arg)) > 0 || secretHint.MatchString(arg) }
+
+// IsPublicURL reports whether a store's URL can be printed whole.
+func IsPublicURL(url string) bool {
 	u, err := driver.ParseURL(url)
-	if err != nil {
-		return mask
+	if err != nil || HasPassword(url) || u.Has("options") { // Postgres passes on any setting in it
+		return false
 	}
-	if !HasPassword(url) {
-		return url
-	}
-	for _, name := range u.Unread() {
-		if name != "options" { // Postgres passes on any setting in it
-			u.Str(name, "") // String shows what was read, unless it is named like a secret
-		}
-	}
-	return u.String()
+	_, query, _ := strings.Cut(url, "?")
+	// Elsewhere, a user without a password is probably the password.
+	needsUser := strings.HasPrefix(u.Scheme, "postgres") || strings.HasPrefix(u.Scheme, "mysql")
+	return (u.User == "" || needsUser) && !secretHint.MatchString(query)
 }
 
 // HasPassword reports whether url has a secret, or cannot be parsed.

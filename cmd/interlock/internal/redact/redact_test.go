@@ -13,17 +13,21 @@ func TestOrdinaryNamesAreNotRedacted(t *testing.T) {
 	}
 }
 
-func TestURL_HidesOnlySecrets(t *testing.T) {
-	for url, want := range map[string]string{
-		"redis://h?fencing=off":                                 "redis://h?fencing=off",
-		"redis://app:XZQ@h/1?fencing=off&prefix=a:&ttl=5s":      "redis://app:xxxxx@h/1?fencing=off&prefix=a:&ttl=5s",
-		"redis://h?sentinel_password=XZQ&master=m&token_base=7": "redis://h?sentinel_password=xxxxx&master=m&token_base=7",
-		"postgres://h/db?password=XZQ&options=XZQ":              "postgres://h/db?password=xxxxx&xxxxx=xxxxx",
-		"s3://KEY:XZQ@bucket/locks?region=eu-west-1":            "s3://KEY:xxxxx@bucket/locks?region=eu-west-1",
-		"mongodb://h/db?w=1&authMechanismProperties=A:XZQ":      "mongodb://h/db?w=1&authMechanismProperties=xxxxx",
+func TestIsPublicURL_OnlyWithoutSecrets(t *testing.T) {
+	for url, want := range map[string]bool{
+		"redis://h?fencing=off&token_base=7":                    true,
+		"postgres://app@h/db":                                   true,
+		"redis://XZQ@h":                                         false,
+		"redis://h?pasword=XZQ":                                 false,
+		"redis://app:XZQ@h/1?fencing=off&prefix=a:&ttl=5s":      false,
+		"redis://h?sentinel_password=XZQ&master=m&token_base=7": false,
+		"postgres://h/db?password=XZQ":                          false,
+		"postgres://h/db?options=XZQ":                           false,
+		"s3://KEY:XZQ@bucket/locks?region=eu-west-1":            false,
+		"mongodb://h/db?w=1&authMechanismProperties=A:XZQ":      false,
 	} {
-		if got := URL(url); got != want {
-			t.Errorf("%s is shown as %s, want %s", url, got, want)
+		if got := IsPublicURL(url); got != want {
+			t.Errorf("%s: got %v, want %v", url, got, want)
 		}
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/driver"
 )
 
 // Options are the flags that affect messages.
@@ -47,9 +48,9 @@ type Reporter struct {
 	lastError atomic.Pointer[string] // why the Locker is retrying an acquisition or a renewal, or nil
 }
 
-// WithLastError adds the store's error to text, if the Locker is retrying after one.
+// WithLastError adds the store's error to text, if the Locker is retrying after one that text lacks.
 func (r *Reporter) WithLastError(text string) string {
-	if cause := r.lastError.Load(); cause != nil {
+	if cause := r.lastError.Load(); cause != nil && !strings.Contains(text, strings.TrimPrefix(*cause, lock.ErrUnavailable.Error()+": ")) {
 		return text + "; last error: " + *cause
 	}
 	return text
@@ -126,7 +127,10 @@ func (h warningHandler) handleLockRecord(record slog.Record) {
 		return
 	}
 	for a := range record.Attrs {
-		if err, ok := a.Value.Any().(error); ok && errors.Is(err, lock.ErrUnavailable) {
+		switch err, _ := a.Value.Any().(error); {
+		case errors.Is(err, driver.ErrSessionEnded), errors.Is(err, driver.ErrTaken): // the lock's own error has it
+			h.lastError.Store(nil)
+		case errors.Is(err, lock.ErrUnavailable):
 			h.lastError.Store(new(err.Error()))
 		}
 	}
@@ -249,8 +253,16 @@ func (r *Reporter) Warn(event, text string) { r.problem(slog.LevelWarn, event, t
 // Fail reports the problem that decides the exit code.
 func (r *Reporter) Fail(event, text string) { r.problem(slog.LevelError, event, text) }
 
+// Suggest is Fail with a command after the text. That is printed as it is, so it must have no secret.
+func (r *Reporter) Suggest(event, text, command string) {
+	r.write(slog.LevelError, event, format.OneLine(r.Secrets.Hide(text))+" "+command)
+}
+
 func (r *Reporter) problem(level slog.Level, event, text string) {
-	text = format.OneLine(r.Secrets.Hide(text))
+	r.write(level, event, format.OneLine(r.Secrets.Hide(text)))
+}
+
+func (r *Reporter) write(level slog.Level, event, text string) {
 	if r.log != nil {
 		r.log.Log(context.Background(), level, event, "error", text)
 		return

@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
 
@@ -60,5 +61,19 @@ func TestNotice_TextAndJSON_HidesPassword(t *testing.T) {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q lacks %q", &out, want)
 		}
+	}
+}
+
+func TestLastError_InTheTextAlready_IsNotRepeated(t *testing.T) {
+	r := Text()
+	r.Logger().Warn("renewal failed", "name", "n", "err", fmt.Errorf("%w: connection reset", lock.ErrUnavailable))
+	for _, text := range []string{"lost: store unavailable: connection reset", "lost: its session ended: connection reset"} {
+		if got := r.WithLastError(text); got != text {
+			t.Errorf("got %q, want %q", got, text)
+		}
+	}
+	r.Logger().Warn("lock lost", "name", "n", "err", fmt.Errorf("%w: %w", driver.ErrSessionEnded, lock.ErrUnavailable))
+	if got := r.WithLastError("lost"); got != "lost" {
+		t.Errorf("the cause of a loss is added again: %q", got)
 	}
 }
