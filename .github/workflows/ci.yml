@@ -16,48 +16,43 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  gate:
+  linux:
+    name: ${{ matrix.target }}
+    strategy:
+      fail-fast: false
+      matrix:
+        target: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '["gate", "full"]' || '["gate", "lint"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: ${{ matrix.target == 'full' && 330 || 90 }}
+    container:
+      image: golang:1.26-bookworm # as root on Debian 12, the scripts install the servers
+      # --init reaps orphans, or a killed process would seem to live on. Tests mount small disks and
+      # create PID namespaces, and make full starts a container engine, which needs the host's
+      # cgroups and a /tmp that is no overlay. Each Postgres takes shared memory.
+      options: --init --privileged --cgroupns=host --volume /tmp --shm-size=1g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with: {fetch-depth: 0} # scripts/compat builds the releases from the history
-      - uses: actions/setup-go@v5
-        with: {go-version-file: go.mod}
-      - uses: mamba-org/setup-micromamba@v2 # for kube-apiserver and MySQL
-      # As root, so that it installs what it needs.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - run: git config --system --add safe.directory '*' # the runner's user owns the folder
+      - uses: mamba-org/setup-micromamba@v2 # for scripts/extra-servers
+        with: {init-shell: none}
+      - run: make ${{ matrix.target }}
 
-  full:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-latest
-    timeout-minutes: 300
-    steps:
-      - uses: actions/checkout@v4
-        with: {fetch-depth: 0}
-      - uses: actions/setup-go@v5
-        with: {go-version-file: go.mod}
-      - uses: mamba-org/setup-micromamba@v2
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" make full
-
-  quick:
+  without-servers:
     name: without servers, on ${{ matrix.os }}
     strategy:
+      fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 30
+    timeout-minutes: 45
+    env:
+      INTERLOCK_SERVERS: env # macOS has no Docker here, and Windows' runs no Linux images
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with: {go-version-file: go.mod}
+      - run: git config --global core.autocrlf false # tests compare files byte by byte
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26"}
       - run: go test ./... ./cmd/interlock/... ./test/sim ./internal/harness/torture
-
-  lint:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with: {go-version-file: tools/go.mod}
-      - run: make lint
+      - if: runner.os == 'macOS'
+        run: make demo quick # the scripts, on bash 3.2 and BSD's tools
