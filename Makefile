@@ -6,8 +6,10 @@
 quick: ## after each edit: the fast tests that need no server
 	scripts/stages quick
 
-test: ## those, and conformance, the fences and the inventory example on real servers, which it installs
+test: ## the library's fast tests, and Redis, Redlock, etcd, ZooKeeper and Postgres, installed or in Docker
+	scripts/servers --main >/dev/null
 	scripts/stages test
+	@echo "Left to make gate: the race detector, the command, the examples and the other stores."
 
 gate: ## before a merge, as CI does: make test, a sample of each longer suite, and the linter
 	.ci/run

@@ -27,9 +27,12 @@ import (
 // passwords has the server ask all users but postgres for theirs.
 func passwords(t testing.TB, s *testserver.Postgres) {
 	t.Helper()
-	file := filepath.Join(s.Dir(), "pg_hba.conf")
-	must(t, os.WriteFile(file, []byte("host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"), 0o600))
-	_, err := poolOf(t, s.URL()).Exec(t.Context(), "SELECT pg_reload_conf()")
+	// The server writes the file, which may be in a container.
+	const rules = "VALUES ('host all postgres all trust'), ('host all all all scram-sha-256')"
+	admin := poolOf(t, s.URL())
+	var file string
+	must(t, admin.QueryRow(t.Context(), "SHOW hba_file").Scan(&file))
+	_, err := admin.Exec(t.Context(), "COPY ("+rules+") TO "+quote(file)+"; SELECT pg_reload_conf()")
 	must(t, err)
 }
 

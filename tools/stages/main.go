@@ -39,7 +39,9 @@ func main() {
 	}
 	runner := &stepRunner{tests: tests, settings: make(map[string][]string)}
 	p := progress{dir: logDir, out: os.Stdout, commit: cleanCommit, perform: runner.perform, from: *from, resume: *resume}
-	if err := p.run(strings.Join(flag.Args(), ", "), chosen); err != nil {
+	err = p.run(strings.Join(flag.Args(), ", "), chosen)
+	fmt.Fprint(p.out, describeSkipped(runner.skipped))
+	if err != nil {
 		log.Fatal(err)
 	}
 }

@@ -18,8 +18,11 @@ const (
 	builtCommand = "cmd/interlock/internal/e2e "
 	// programs start processes or servers in nearly all their tests.
 	programs = builtCommand + "cmd/interlock storetest/... internal/harness/... test/interop "
+	// largeImports take long to compile, with clients such as those of S3, Kubernetes, MongoDB and SQLite.
+	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect "
 	// suites have scripts of their own.
-	suites = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
+	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
+	notQuick = suites + programs + "test/fence test/sqltable examples/... "
 )
 
 // Names of tests.
@@ -63,12 +66,15 @@ func suite(name, run, skip string) step {
 }
 
 var plan = []stage{
-	{"quick", testTier, []step{
-		{in: "...", except: suites + programs + "test/fence test/sqltable examples/...", skip: suffixed, mode: short},
+	{"quick-library", fullTier("quick", "test"), []step{{in: "...", except: notQuick + largeImports, skip: suffixed, mode: short}}},
+	{"main-stores", testTier, []step{
+		{in: mainStores, run: "^TestConformance$", mode: quickBuild},
+		{in: "fence/... storetest", skip: suffixed, mode: quickBuild},
 	}},
-	{"conformance", testTier, []step{{in: mainStores, run: "^TestConformance$"}}},
-	{"fences", testTier, []step{{in: fences, skip: suffixed}}},
 
+	{"quick-modules", fullTier("quick"), []step{{in: largeImports, except: notQuick, skip: suffixed, mode: short}}}, // library has them whole
+	{"conformance", gateTier, []step{{in: mainStores, run: "^TestConformance$"}}},
+	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
 		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/sim", skip: suffixed},
 	}},

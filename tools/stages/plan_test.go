@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -46,6 +48,35 @@ func TestPlan_RunsEveryTest(t *testing.T) {
 			if s.in != "" && len(s.selects(tests, "linux")) == 0 {
 				t.Errorf("step %d of %s selects no test", i+1, stage.name)
 			}
+		}
+	}
+}
+
+// In a new clone, compiling takes most of the time of make test.
+func TestPlan_TestTier_CompilesOnceAndNoLargeClient(t *testing.T) {
+	tests, err := findTests(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	list := exec.CommandContext(t.Context(), "go", "list", "-C=../..", "-test", "-deps")
+	for _, stage := range plan {
+		if !stage.isIn("test") {
+			continue
+		}
+		for _, s := range stage.steps {
+			if s.mode != short && s.mode != quickBuild {
+				t.Errorf("%s compiles the packages again, with other flags", stage.name)
+			}
+			list.Args = append(list.Args, packagesOf(s.selects(tests, runtime.GOOS))...)
+		}
+	}
+	packages, err := list.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, packages)
+	}
+	for _, client := range []string{"github.com/aws/", "k8s.io/", "go.mongodb.org/", "modernc.org/"} {
+		if strings.Contains(string(packages), "\n"+client) {
+			t.Errorf("make test compiles %s: add the folder that imports it to largeImports", client)
 		}
 	}
 }

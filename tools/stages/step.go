@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -35,10 +34,11 @@ func (s stage) isIn(name string) bool { return s.name == name || slices.Contains
 type mode int
 
 const (
-	race   mode = iota // with the race detector
-	noRace             // for load on code that another step runs with it
-	short              // with -short and Go's test cache, and without servers
-	fuzz               // each target for FUZZTIME
+	race       mode = iota // with the race detector
+	noRace                 // for load on code that another step runs with it
+	short                  // with -short and Go's test cache, and without servers
+	quickBuild             // on the main stores' servers, with the packages that short has compiled
+	fuzz                   // each target for FUZZTIME
 )
 
 // step is one call of go test, or of a script.
@@ -59,6 +59,7 @@ type step struct {
 type stepRunner struct {
 	tests    []test
 	settings map[string][]string // the variables that each script for servers has set
+	skipped  []skippedTest
 }
 
 func (r *stepRunner) perform(s stage) error {
@@ -92,9 +93,6 @@ func (r *stepRunner) run(s *step, logFile string) error {
 	if err := execute(compilerEnv, append([]string{"go", "list", "-test", "-export", `-f={{""}}`}, build...)...); err != nil {
 		return err
 	}
-	if s.mode == short {
-		return execute(env, slices.Concat([]string{"go", "test"}, s.testFlags(), build)...)
-	}
 	if err := execute(compilerEnv, "env", "GOWORK=off", "go", "build", "-C=tools/gotestsum", "-o=../../bin/", "gotest.tools/gotestsum"); err != nil {
 		return err
 	}
@@ -102,22 +100,26 @@ func (r *stepRunner) run(s *step, logFile string) error {
 	if os.Getenv("VERBOSE") != "" {
 		format = "testname"
 	}
-	err = execute(env, slices.Concat([]string{"bin/gotestsum", "--format=" + format, "--jsonfile=" + logFile, "--"}, s.testFlags(), build)...)
-	return errors.Join(err, checkLog(logFile, slices.Contains(env, "INTERLOCK_REQUIRE=all")))
+	err = execute(env, slices.Concat([]string{"bin/gotestsum", "--format=" + format, "--hide-summary=skipped", "--jsonfile=" + logFile, "--"}, s.testFlags(), build)...)
+	return errors.Join(err, r.checkLog(s, env, logFile))
 }
 
 // buildArgs returns the flags of the build, and only the packages that have one of the tests.
 func (s *step) buildArgs(tests []test) []string {
 	args := []string{"-race=" + strconv.FormatBool(s.mode == race), "-tags=" + s.tag}
-	if s.mode == short { // inlining and debug information take most of the time to compile
+	if s.mode == short || s.mode == quickBuild { // inlining and debug information take most of the time to compile
 		args = append(args, "-gcflags=work=-l -dwarf=false")
 	}
+	return append(args, packagesOf(tests)...)
+}
+
+func packagesOf(tests []test) (dirs []string) {
 	for _, t := range tests {
-		if dir := "./" + t.dir(); !slices.Contains(args, dir) {
-			args = append(args, dir)
+		if dir := "./" + t.dir(); !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
 		}
 	}
-	return args
+	return dirs
 }
 
 func (s *step) testFlags() []string {
@@ -144,6 +146,8 @@ func (r *stepRunner) environment(s *step) ([]string, error) {
 	switch {
 	case s.mode == short || s.mode == fuzz:
 		env = append(env, "INTERLOCK_SERVERS=env", "INTERLOCK_REQUIRE=", "INTERLOCK_REDIS_ADDR=", "INTERLOCK_POSTGRES_URL=", "INTERLOCK_ETCD_ADDR=", "INTERLOCK_ZOOKEEPER_ADDR=")
+	case s.mode == quickBuild:
+		scripts = append(scripts, "scripts/servers --main")
 	case s.script == nil:
 		scripts = append(scripts, "scripts/servers")
 	}
@@ -153,7 +157,7 @@ func (r *stepRunner) environment(s *step) ([]string, error) {
 	for _, script := range scripts {
 		key := fmt.Sprint(script, s.env)
 		if r.settings[key] == nil {
-			cmd := exec.Command("bash", "-ec", `settings=$(GOGC=400 "$0"); eval "$settings"; env | grep -E '^(INTERLOCK|TESTCONTAINERS)_'`, script)
+			cmd := exec.Command("bash", "-ec", `settings=$(GOGC=400 $0); eval "$settings"; env | grep -E '^(INTERLOCK_|TESTCONTAINERS_|DOCKER_HOST=)'`, script)
 			cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
 			out, err := cmd.Output()
 			if err != nil {
@@ -175,19 +179,25 @@ func execute(env []string, args ...string) error {
 	return nil
 }
 
-var skipEvent = regexp.MustCompile(`"Action":"skip".*"Test":"([^"]*)"`)
-
-// checkLog reads the output of go test -json.
-func checkLog(file string, hasAllServers bool) error {
+// checkLog notes the tests that a step skipped.
+func (r *stepRunner) checkLog(s *step, env []string, file string) error {
 	events, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	if n := bytes.Count(events, []byte("timing assertion retried")); n > 0 {
-		log.Print("Timing assertions retried after a measured stall: ", n)
+	l, err := readLog(bytes.NewReader(events))
+	if err != nil {
+		return fmt.Errorf("%s: %w", file, err)
 	}
-	if skipped := skipEvent.FindSubmatch(events); skipped != nil && hasAllServers {
-		return fmt.Errorf("all servers are here, so no test may be skipped, but %s was", skipped[1])
+	if l.retries > 0 {
+		log.Print("Timing assertions retried after a measured stall: ", l.retries)
+	}
+	if s.mode == short {
+		l.skipped = slices.DeleteFunc(l.skipped, func(t skippedTest) bool { return leftOutByShort.MatchString(t.reason) })
+	}
+	r.skipped = append(r.skipped, l.skipped...)
+	if len(l.skipped) > 0 && slices.Contains(env, "INTERLOCK_REQUIRE=all") {
+		return fmt.Errorf("all servers are here, so no test may be skipped, but %s was", l.skipped[0].name)
 	}
 	return nil
 }

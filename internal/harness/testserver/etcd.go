@@ -26,7 +26,7 @@ type EtcdOptions struct {
 
 	Members int // of the cluster; 0: one
 
-	// System takes the program of that name on PATH, which may be an old one,
+	// System prefers the program of that name on PATH, which may be an old one,
 	// though INTERLOCK_ETCD names a newer.
 	System bool
 
@@ -44,6 +44,8 @@ type EtcdOptions struct {
 	// Args are added to each member's command line.
 	Args []string
 }
+
+func (o EtcdOptions) needsProgram() bool { return o.Members > 1 || o.TLS }
 
 // Etcd is a cluster of one or more members.
 type Etcd struct {
@@ -65,8 +67,8 @@ func NeedEtcd(t testing.TB, o EtcdOptions) *Etcd {
 	e, err := StartEtcd(t.Context(), o)
 	if err != nil {
 		name := "etcd"
-		if o.System {
-			name = "etcd-system"
+		if o.needsProgram() {
+			name += programSuffix
 		}
 		skipOrFail(t, name, etcdCure, err)
 	}
@@ -85,8 +87,8 @@ func StartEtcd(ctx context.Context, o EtcdOptions) (*Etcd, error) {
 }
 
 func startEtcdContainer(ctx context.Context, o EtcdOptions) (*Etcd, error) {
-	if o.Members > 1 || o.TLS || o.System {
-		return nil, unavailable("a cluster, TLS or the system's version needs a local etcd")
+	if o.needsProgram() {
+		return nil, unavailable("a cluster or TLS needs a local etcd")
 	}
 	m, err := startMemberContainer(ctx, imageOf("etcd"), probeEtcd, func(port int) ContainerSpec {
 		const peer = "http://127.0.0.1:2380"
@@ -124,10 +126,11 @@ func etcdFromEnv(ctx context.Context, o EtcdOptions) (*Etcd, error) {
 
 func startEtcdProcesses(ctx context.Context, o EtcdOptions) (_ *Etcd, err error) {
 	path := os.Getenv("INTERLOCK_ETCD")
-	if path == "" || o.System {
-		if path, err = exec.LookPath("etcd"); err != nil {
-			return nil, unavailable("etcd is not on PATH")
-		}
+	if system, err := exec.LookPath("etcd"); err == nil && (path == "" || o.System) {
+		path = system
+	}
+	if path == "" {
+		return nil, unavailable("etcd is not on PATH")
 	}
 	e := &Etcd{path: path, options: o}
 	defer func() {

@@ -41,6 +41,8 @@ func (o PostgresOptions) plain() bool {
 	return !o.Own && !o.Stock && !o.TLS && len(o.Settings) == 0 && o.StandbyOf == nil
 }
 
+func (o PostgresOptions) needsProgram() bool { return o.StandbyOf != nil || o.TLS }
+
 // Postgres is a server. Its methods may be called from many goroutines.
 type Postgres struct {
 	o    PostgresOptions
@@ -75,9 +77,8 @@ func NeedPostgres(t testing.TB, o PostgresOptions) *Postgres {
 	p, err := StartPostgres(t.Context(), o)
 	switch {
 	case err == nil:
-	case o.StandbyOf != nil:
-		// Of its own name, since no container gives it.
-		skipOrFail(t, "postgres-standby", "install postgresql", err)
+	case o.needsProgram():
+		skipOrFail(t, "postgres"+programSuffix, "install postgresql", err)
 	default:
 		skipOrFail(t, "postgres", postgresCure, err)
 	}
@@ -117,7 +118,7 @@ func postgresFromEnv(ctx context.Context, o PostgresOptions) (*Postgres, error) 
 }
 
 func startPostgresContainer(ctx context.Context, o PostgresOptions) (*Postgres, error) {
-	if o.StandbyOf != nil || o.TLS {
+	if o.needsProgram() {
 		return nil, unavailable("a standby or TLS needs a local postgres")
 	}
 	probe := func(ctx context.Context, addr string) error { return (&Postgres{addr: addr}).probe(ctx) }

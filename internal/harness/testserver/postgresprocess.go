@@ -63,6 +63,7 @@ func startPostgresProcess(ctx context.Context, o PostgresOptions) (_ *Postgres, 
 	p := &process{tempDir: home, pidFile: filepath.Join(data, "postmaster.pid"), Server: child.Server{
 		Path: filepath.Join(bin, "postgres"), Dir: data, LogFile: filepath.Join(home, "postgres.log"),
 		User: as, Interrupt: true, ShutdownTimeout: shutdownTimeout(o.Stock), Subgroups: true, Args: postgresArgs(port, "127.0.0.1", data, o),
+		Env: []string{"LC_ALL=C"}, // on macOS it exits without a valid locale
 	}}
 	s := &Postgres{o: o, addr: loopback(port), port: port, url: postgresURL(port), dir: data, host: p}
 	defer func() {

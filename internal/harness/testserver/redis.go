@@ -53,6 +53,10 @@ func (o RedisOptions) plain() bool {
 		!o.ConfigFile && o.Announce == nil && o.sentinel == "" && o.room == 0
 }
 
+func (o RedisOptions) needsProgram() bool {
+	return o.ConfigFile || o.Announce != nil || o.TLS && o.CertsOf != nil
+}
+
 // host is what a Redis runs in: a child process, a container, or neither.
 type host interface {
 	pause() error
@@ -97,7 +101,9 @@ func NeedRedis(t testing.TB, o RedisOptions) *Redis {
 	case o.FakeClock:
 		// Of its own name, since no container can give it: where Docker gives
 		// the servers, INTERLOCK_REQUIRE=redis demands all but this.
-		skipOrFail(t, "redis-clock", "install redis-server and faketime", err)
+		skipOrFail(t, "redis-clock", "install redis-server and faketime, on Linux", err)
+	case o.needsProgram():
+		skipOrFail(t, "redis"+programSuffix, "install redis-server", err)
 	default:
 		skipOrFail(t, "redis", redisCure, err)
 	}

@@ -37,7 +37,7 @@ func startRedisContainer(ctx context.Context, o RedisOptions) (*Redis, error) {
 	if o.FakeClock {
 		return nil, unavailable("a container cannot have a clock of its own")
 	}
-	if o.ConfigFile || o.Announce != nil || o.TLS && o.CertsOf != nil {
+	if o.needsProgram() {
 		return nil, unavailable("a configuration file, announced addresses or shared certificates need a local redis-server")
 	}
 	image := imageOf("redis")

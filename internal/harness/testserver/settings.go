@@ -41,6 +41,10 @@ func UsesEnv() bool {
 	return err == nil && slices.Contains(try, wayEnv)
 }
 
+// programSuffix ends the name of a server with options that no container can have. So where
+// Docker gives the servers, INTERLOCK_REQUIRE can demand all but those.
+const programSuffix = "-program"
+
 // required tells whether a test that needs server must fail without it.
 func required(server string) bool {
 	for name := range strings.SplitSeq(os.Getenv("INTERLOCK_REQUIRE"), ",") {

@@ -46,6 +46,8 @@ type ZooKeeperOptions struct {
 	Settings []string
 }
 
+func (o ZooKeeperOptions) needsProgram() bool { return o.Members > 1 || o.TLS }
+
 // ZooKeeper is an ensemble of one or more members.
 type ZooKeeper struct {
 	Members
@@ -63,7 +65,11 @@ func NeedZooKeeper(t testing.TB, o ZooKeeperOptions) *ZooKeeper {
 	t.Helper()
 	z, err := StartZooKeeper(t.Context(), o)
 	if err != nil {
-		skipOrFail(t, "zookeeper", zooKeeperCure, err)
+		name := "zookeeper"
+		if o.needsProgram() {
+			name += programSuffix
+		}
+		skipOrFail(t, name, zooKeeperCure, err)
 	}
 	endWith(t, z.Stop)
 	return z
@@ -94,7 +100,7 @@ func zooKeeperFromEnv(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, erro
 }
 
 func startZooKeeperContainer(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, error) {
-	if o.Members > 1 || o.TLS {
+	if o.needsProgram() {
 		return nil, unavailable("an ensemble or TLS needs a local ZooKeeper")
 	}
 	m, err := startMemberContainer(ctx, imageOf("zookeeper"), probeZooKeeper, func(port int) ContainerSpec {
