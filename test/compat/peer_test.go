@@ -24,7 +24,7 @@ type build struct {
 	program string
 }
 
-// buildPeer uses the race detector, as make test does, to share its build cache.
+// buildPeer uses the race detector, as the gate does, to share its build cache.
 func buildPeer(t *testing.T, v version) build {
 	dir := newConsumer(t, v)
 	must(t, os.CopyFS(dir, os.DirFS("peer")))
