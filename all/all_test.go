@@ -2,6 +2,7 @@ package all_test
 
 import (
 	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -17,12 +18,13 @@ import (
 func backends(t *testing.T) map[string]lock.Fencing {
 	t.Helper()
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
+	dir := strings.TrimPrefix(filepath.ToSlash(t.TempDir()), "/")
 	return map[string]lock.Fencing{
 		"memory://fencing":               lock.FencingVolatile,
 		redis.URL():                      lock.FencingNone,
 		redis.URL() + "?fencing=counter": lock.FencingVolatile,
 		"redlock://" + redis.Addr():      lock.FencingNone,
-		"file://" + t.TempDir():          0, // as good as the disk
+		"file:///" + dir:                 0, // as good as the disk
 		testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true}).URL():           lock.FencingConsensus,
 		testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true}).URL(): lock.FencingConsensus,
 		testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true}).URL():   lock.FencingDurable,

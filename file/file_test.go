@@ -99,7 +99,15 @@ func TestFileNameAndMode(t *testing.T) {
 	}
 }
 
+func needRemovalOfOpenFiles(t *testing.T) {
+	t.Helper()
+	if !removesOpen {
+		t.Skip("an open file cannot be removed on " + runtime.GOOS)
+	}
+}
+
 func TestRemovedFileIsALoss(t *testing.T) {
+	needRemovalOfOpenFiles(t)
 	b := newTestStore(t, t.TempDir())
 	for _, how := range []string{"removed", "replaced"} {
 		t.Run(how, func(t *testing.T) {
@@ -134,6 +142,7 @@ func TestRemovedFileIsALoss(t *testing.T) {
 
 // A flock on a file that was removed between open and flock does not count as the lock.
 func TestFlockOfARemovedFileIsNotTaken(t *testing.T) {
+	needRemovalOfOpenFiles(t)
 	b := newTestStore(t, t.TempDir())
 	path := b.path("a")
 	for _, replaced := range []bool{false, true} {
@@ -464,7 +473,7 @@ func TestDefaultDirectory(t *testing.T) {
 // A function of Do may end after Close has given up, in a process that goes on.
 func TestLateWorkFreesItsLock(t *testing.T) {
 	expect.Slow(t)
-	url := "file://" + filepath.ToSlash(t.TempDir())
+	url := "file://" + rooted(filepath.ToSlash(t.TempDir()))
 	l, err := lock.Open(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)

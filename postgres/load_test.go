@@ -29,7 +29,7 @@ func connections(t testing.TB, admin *pgxpool.Pool, application string) (n int) 
 // countInLog counts a text in the server's log.
 func countInLog(t testing.TB, s *testserver.Postgres, text string) int {
 	t.Helper()
-	log, err := os.ReadFile(filepath.Join(filepath.Dir(s.Dir()), "postgres.log"))
+	log, err := os.ReadFile(filepath.Join(filepath.Dir(testserver.NeedDir(t, s)), "postgres.log"))
 	must(t, err)
 	return strings.Count(string(log), text)
 }

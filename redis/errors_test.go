@@ -64,7 +64,7 @@ func TestStates(t *testing.T) {
 		{
 			name: "MISCONF",
 			enter: func(t *testing.T, s *server, admin *goredis.Client) {
-				must(t, os.Mkdir(filepath.Join(s.Dir(), "dump.rdb"), 0o755)) // so it cannot write that file
+				must(t, os.Mkdir(filepath.Join(testserver.NeedDir(t, s), "dump.rdb"), 0o755)) // so it cannot write that file
 				must(t, admin.ConfigSet(t.Context(), "save", "3600 1").Err())
 				must(t, admin.BgSave(t.Context()).Err())
 				within(t, 5*time.Second, "the save to fail", func() bool {

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -107,7 +108,7 @@ func TestBadURL(t *testing.T) {
 		"redis://h?sentinel_password=S3CR3T":            "sentinel=NAME",
 		"redis://S3CR3Tuser@h":                          "user without a password",
 		"redis://h?ca=x":                                "rediss://",
-		"rediss://h?ca=" + dir + "/none":                "no such file",
+		"rediss://h?ca=" + dir + "/none":                syscall.ENOENT.Error(),
 		"rediss://h?ca=" + notPEM:                       "no certificate",
 		"rediss://h?cert=x":                             "go together",
 		"rediss://h?cert=" + notPEM + "&key=" + notPEM:  "PEM",

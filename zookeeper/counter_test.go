@@ -25,7 +25,7 @@ func setCounter(t testing.TB, z *testserver.ZooKeeper, path string, n int32) {
 	must(t, z.Kill())
 	must(t, z.Restart()) // it writes a snapshot when it starts
 	must(t, z.Kill())
-	files, err := filepath.Glob(filepath.Join(z.Members[0].Dir(), "data", "version-2", "snapshot.*"))
+	files, err := filepath.Glob(filepath.Join(testserver.NeedDir(t, z.Members[0]), "data", "version-2", "snapshot.*"))
 	must(t, err)
 	if len(files) == 0 {
 		t.Fatal("the server has no snapshot")

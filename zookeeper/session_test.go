@@ -183,7 +183,7 @@ func TestDataWiped(t *testing.T) {
 	}()
 	within(t, waitLimit, "one waits", func() bool { return len(childrenOf(t, c, "/interlock/n~")) == 2 })
 	must(t, z.Kill())
-	must(t, os.RemoveAll(filepath.Join(z.Members[0].Dir(), "data", "version-2")))
+	must(t, os.RemoveAll(filepath.Join(testserver.NeedDir(t, z.Members[0]), "data", "version-2")))
 	must(t, z.Restart())
 	select {
 	case <-h.Context().Done():

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -107,9 +108,16 @@ func wantSilence(t *testing.T, conn net.Conn) {
 	}
 }
 
+func resetError() error {
+	if runtime.GOOS == "windows" {
+		return syscall.Errno(10054) // WSAECONNRESET
+	}
+	return syscall.ECONNRESET
+}
+
 func wantReset(t *testing.T, conn net.Conn) {
 	t.Helper()
-	if got, err := receive(conn, bound); !errors.Is(err, syscall.ECONNRESET) {
+	if got, err := receive(conn, bound); !errors.Is(err, resetError()) {
 		t.Fatalf("received %q, %v; want a reset", got, err)
 	}
 }
@@ -176,7 +184,7 @@ func TestCutReachesTheServerToo(t *testing.T) {
 	p.Cut()
 	select {
 	case got := <-heard:
-		if !strings.Contains(got, syscall.ECONNRESET.Error()) {
+		if !strings.Contains(got, resetError().Error()) {
 			t.Errorf("the server heard %q, want a reset", got)
 		}
 	case <-time.After(bound):

@@ -40,3 +40,12 @@ var sayLoud = func(line string) {
 		w.Close()
 	}
 }
+
+// NeedDir returns the folder of a server's files. It skips the test, loudly, if they are not on this host.
+func NeedDir(t testing.TB, server interface{ Dir() string }) string {
+	t.Helper()
+	if server.Dir() == "" {
+		skipOrFail(t, "server-files", "install the server", unavailable("its files are not on this host"))
+	}
+	return server.Dir()
+}

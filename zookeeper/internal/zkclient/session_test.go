@@ -46,7 +46,7 @@ func TestSession_DataWiped_ExpiresAfterFewAttempts(t *testing.T) {
 	must(t, err)
 	must(t, s.PinPrefix(t.Context()))
 	must(t, z.Kill())
-	must(t, os.RemoveAll(filepath.Join(z.Members[0].Dir(), "data", "version-2")))
+	must(t, os.RemoveAll(filepath.Join(testserver.NeedDir(t, z.Members[0]), "data", "version-2")))
 	must(t, z.Restart())
 	up := time.Now()
 	attempts := func() int {

@@ -108,7 +108,7 @@ func TestCommandIsDeadBeforeARivalHasTheLock(t *testing.T) {
 // On file, a process that outlives interlock and its guard keeps the lock.
 func TestDaemonKeepsTheLockOfAKilledInterlock(t *testing.T) {
 	if _, err := exec.LookPath("setsid"); err != nil {
-		t.Fatal("this test needs setsid: ", err)
+		t.Skip("needs setsid, which macOS lacks")
 	}
 	url := fileURL(t)
 	l := rival(t, url)
