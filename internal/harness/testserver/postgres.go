@@ -124,8 +124,9 @@ func startPostgresContainer(ctx context.Context, o PostgresOptions) (*Postgres, 
 	probe := func(ctx context.Context, addr string) error { return (&Postgres{addr: addr}).probe(ctx) }
 	m, err := startMemberContainer(ctx, imageOf("postgres"), probe, func(port int) ContainerSpec {
 		return ContainerSpec{
-			Env: map[string]string{"POSTGRES_HOST_AUTH_METHOD": "trust"},
-			Cmd: append([]string{"postgres"}, postgresArgs(port, "0.0.0.0", "", o)...),
+			Env:        map[string]string{"POSTGRES_HOST_AUTH_METHOD": "trust"},
+			Cmd:        append([]string{"postgres"}, postgresArgs(port, "0.0.0.0", "", o)...),
+			StopSignal: "SIGINT", // a fast shutdown, with any image
 		}
 	})
 	if err != nil {
