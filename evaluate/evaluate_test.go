@@ -3,6 +3,7 @@ package evaluate
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +24,15 @@ func locker(t *testing.T, s *memory.Store, opts ...lock.SetupOption) lock.Locker
 	return l
 }
 
+func needFineClock(t *testing.T) {
+	t.Helper()
+	if runtime.GOOS == "windows" {
+		t.Skip("a lock in memory takes less than one tick of Windows' clock")
+	}
+}
+
 func TestCompare(t *testing.T) {
+	needFineClock(t)
 	one, two := memory.NewStore(), memory.NewStore()
 	lockers := map[string]lock.Locker{"b": locker(t, two), "a": locker(t, one)}
 	var told []string
@@ -85,6 +94,7 @@ func TestCompare(t *testing.T) {
 
 // A Locker that fails is told of, and does not stop the others.
 func TestOneFails(t *testing.T) {
+	needFineClock(t)
 	closed := locker(t, memory.NewStore())
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
