@@ -63,7 +63,7 @@ func (t test) isBuilt(goos, tag string) bool {
 }
 
 // selects returns the tests of which the step runs at least a part.
-func (s *step) selects(tests []test, goos string) []test {
+func (s *step) selects(tests []test, goos string) []test { //nolint:unparam // runtime.GOOS differs on other systems
 	run, skip := regexp.MustCompile(s.run), regexp.MustCompile(s.skip)
 	return slices.DeleteFunc(slices.Clone(tests), func(t test) bool {
 		return !matchesDir(s.in, t.dir()) || matchesDir(s.except, t.dir()) ||
