@@ -115,7 +115,7 @@ func (s *store) lockFile(name, path string, w *waiter) (_ *claimState, owner str
 	l := &claimState{store: s, name: name, path: path, flocked: f}
 	locked, err := l.lock()
 	if err == nil && locked {
-		l.written, err = os.OpenFile(path, os.O_RDWR|noFollow|noBlock, 0)
+		l.written, err = openExisting(path, os.O_RDWR|noFollow|noBlock)
 	}
 	if err != nil || !locked {
 		owner = readOwner(f)
@@ -129,7 +129,7 @@ func (s *store) lockFile(name, path string, w *waiter) (_ *claimState, owner str
 // necessary.
 func (s *store) open(path string) (*os.File, error) {
 	for range 1000 {
-		f, err := os.OpenFile(path, os.O_RDONLY|noFollow|noBlock, 0)
+		f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 		if errors.Is(err, fs.ErrNotExist) {
 			if err := s.create(path, nil); err != nil {
 				return nil, err

@@ -190,7 +190,7 @@ func (s *store) sweep() {
 				_, _, _ = s.findReader(path, nil)
 				continue
 			}
-			f, err := os.OpenFile(path, os.O_RDONLY|noFollow|noBlock, 0)
+			f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 			if err != nil {
 				continue
 			}

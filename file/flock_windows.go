@@ -3,6 +3,7 @@ package file
 import (
 	"errors"
 	"os"
+	"time"
 
 	"golang.org/x/sys/windows"
 )
@@ -23,10 +24,21 @@ func lockedByte() *windows.Overlapped {
 	return &windows.Overlapped{OffsetHigh: 1 << 30}
 }
 
-// tryFlock takes the exclusive lock on f if it is free.
+// tryFlock takes the exclusive lock on f if it is free. It waits up to a second for calls of isFree.
 func tryFlock(f *os.File) (bool, error) {
-	err := windows.LockFileEx(windows.Handle(f.Fd()),
-		windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, lockedByte())
+	for began := time.Now(); ; time.Sleep(time.Millisecond) {
+		locked, err := tryLockByte(f, windows.LOCKFILE_EXCLUSIVE_LOCK)
+		if locked || err != nil || time.Since(began) > time.Second {
+			return locked, err
+		}
+		if free, err := isFree(f); !free {
+			return false, err
+		}
+	}
+}
+
+func tryLockByte(f *os.File, flags uint32) (bool, error) {
+	err := windows.LockFileEx(windows.Handle(f.Fd()), flags|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, lockedByte())
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) || errors.Is(err, windows.ERROR_IO_PENDING) {
 		return false, nil
 	}

@@ -76,10 +76,9 @@ func globEscape(dir string) string {
 }
 
 // inspect returns the holder of a lock's file, or a zero Entry if it is free. A killed
-// holder leaves its record behind, so inspect also tries the flock. That disturbs nobody
-// while the lock is held, and after a release there is no file.
+// holder leaves its record behind, so inspect also tries the flock.
 func inspect(path string) (driver.Entry, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|noFollow|noBlock, 0)
+	f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 	if errors.Is(err, fs.ErrNotExist) {
 		return driver.Entry{}, nil
 	} else if err != nil {
@@ -94,8 +93,7 @@ func inspect(path string) (driver.Entry, error) {
 	if !ok && info.Size() < slotSize { // see label
 		return driver.Entry{}, nil
 	}
-	if free, err := tryFlock(f); err != nil || free {
-		_ = unFlock(f)
+	if free, err := isFree(f); err != nil || free {
 		return driver.Entry{}, err
 	}
 	e := driver.Entry{Name: r.name, Owner: r.owner, Token: r.token, Lost: isRevoked(f, r.token), Left: readReleaseMark(f, r.token)}
@@ -162,7 +160,7 @@ func (s *store) revoke(path string, now driver.Entry) error {
 	if now.Name == "" {
 		return fmt.Errorf("%w: the lock was taken on a full disk, and has no record to revoke; stop the process that has %s open", driver.ErrUnsupported, path)
 	}
-	f, err := os.OpenFile(path, os.O_RDWR|noFollow|noBlock, 0)
+	f, err := openExisting(path, os.O_RDWR|noFollow|noBlock)
 	if errors.Is(err, fs.ErrNotExist) {
 		return driver.ErrTaken
 	} else if err != nil {

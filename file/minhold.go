@@ -55,7 +55,7 @@ func (s *store) minHoldLeft(name string) time.Duration {
 	if info, err := os.Lstat(path); err != nil || info.Size() <= releaseMarkAt {
 		return 0
 	}
-	f, err := os.OpenFile(path, os.O_RDONLY|noFollow|noBlock, 0)
+	f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 	if err != nil {
 		return 0
 	}

@@ -81,7 +81,7 @@ func (s *store) busy(path string, w *waiter) (owner string, busy bool, err error
 // flocked reports whether the flock on a file is taken, and returns the holder's label. If
 // it is free, a dead process left the file, and flocked removes it.
 func (s *store) flocked(path string, w *waiter) (owner string, taken bool, err error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|noFollow|noBlock, 0)
+	f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
 	}
@@ -113,8 +113,9 @@ func (s *store) makeFolder(path string, dir fs.FileInfo) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if err := setPermissions(f, 0o700|dir.Mode()&fs.ModeSticky, dir); err != nil {
+	err = setPermissions(f, 0o700|dir.Mode()&fs.ModeSticky, dir)
+	_ = f.Close() // Windows renames no open folder
+	if err != nil {
 		return err
 	}
 	_ = os.Rename(temp, path) // fails if another process has created one with a reader in it

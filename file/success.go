@@ -94,7 +94,7 @@ func (s *store) changeSuccess(ctx context.Context, name string, change func(*os.
 func (s *store) lockSuccess(ctx context.Context, name string) (*os.File, error) {
 	path := s.successPath(name)
 	for began := time.Now(); ctx.Err() == nil; {
-		f, err := os.OpenFile(path, os.O_RDWR|noFollow|noBlock, 0)
+		f, err := openExisting(path, os.O_RDWR|noFollow|noBlock)
 		if errors.Is(err, fs.ErrNotExist) {
 			none, err := record{name: name}.encode()
 			if err == nil {

@@ -105,7 +105,7 @@ func (l *claimState) retireRecord() bool {
 func (s *store) freeCounter() (*os.File, error) {
 	for i := 0; ; {
 		path := s.counter(i)
-		f, err := os.OpenFile(path, os.O_RDWR|noFollow|noBlock, 0)
+		f, err := openExisting(path, os.O_RDWR|noFollow|noBlock)
 		if errors.Is(err, fs.ErrNotExist) {
 			if err := s.create(path, firstContent()); err != nil {
 				return nil, err
@@ -146,7 +146,7 @@ func (s *store) lastToken() (int64, error) {
 // readCounter reads a counter that another process may be writing to. It tries again
 // while a slot is partly written, but not for ever, since a crash can leave it so.
 func readCounter(path string) (content, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|noFollow|noBlock, 0)
+	f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 	if err != nil {
 		return content{}, err
 	}
