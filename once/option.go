@@ -37,6 +37,9 @@ func Lock(name string) lock.Option {
 // StartWithin refuses to start a period later than d after its scheduled time, with [ErrMissed].
 // That includes a retry, and a takeover from a host that failed. It does not limit how long the
 // job runs, nor the wait for the result of a host that is running it. [Redo] ignores it.
+//
+// If an earlier run still has the lock after d, the error also matches lock.ErrHeld. With a schedule
+// and the zero Time, a call that has missed its period logs that, and runs the next one if it is due.
 func StartWithin(d time.Duration) lock.Option {
 	return newOption("StartWithin", func(j *jobrun.Job) error {
 		j.StartWithin = d

@@ -54,7 +54,7 @@ func TestCheckup_FarAboveMaxmemory_AdviceMendsIt(t *testing.T) {
 	all, err := s.(checkup.Patient).Checkup(ctx)
 	must(t, err)
 	must(t, s.Close())
-	_, advice, _ := strings.Cut(fmt.Sprint(all), "CONFIG SET maxmemory ")
+	_, advice, _ := strings.Cut(fmt.Sprint(all), fmt.Sprintf("-p %d CONFIG SET maxmemory ", srv.Port()))
 	limit, _, _ := strings.Cut(advice, " ")
 	must(t, admin.ConfigSet(ctx, "maxmemory", limit).Err())
 	must(t, admin.Set(ctx, "small", "x", 0).Err())

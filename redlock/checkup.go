@@ -98,7 +98,7 @@ func (n *node) quarantineFinding(wait time.Duration) checkup.Finding {
 	}
 	if n.unmarked.Load() {
 		f.What = fmt.Sprintf("%s: in quarantine after a start or flush: no vote for %v, which begins only when a Locker connects", n.addr, wait.Round(time.Second))
-		f.Mend = "start the quarantine with: interlock run --url URL warm-up -- true; then wait for max_ttl"
+		f.Mend = "start your service, or start the quarantine with: interlock run --url URL warm-up -- true"
 	}
 	return f
 }

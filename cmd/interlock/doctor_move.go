@@ -147,6 +147,10 @@ func lacks(t, other driver.Traits) (all []string) {
 		add(true, "fencing tokens")
 	}
 	faults := other.Survives &^ t.Survives
+	if t.Backend == "redlock" && faults&lock.FaultRestart != 0 {
+		faults &^= lock.FaultRestart
+		add(true, "locks that survive a restart of all servers at once, unless they have appendfsync always")
+	}
 	add(faults != 0, "locks that survive these faults: %v", faults)
 	add(reach(t) < reach(other), "locks that exclude other %s", [...]string{"processes", "hosts", ""}[reach(t)])
 	add(other.Records && !t.Records, "job records (--once-per, package once)")

@@ -3,6 +3,8 @@ package redisconn
 import (
 	"context"
 	"fmt"
+	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,10 +18,11 @@ import (
 // no vote after a restart, while others have the same locks.
 func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, quarantined bool) ([]checkup.Finding, error) {
 	info, err := client.Info(ctx).Result()
+	cli := cliFor(addr)
 	var all []checkup.Finding
 	if NotPermitted(err) {
 		all = append(all, checkup.Unchecked(addr+": eviction policy, memory, snapshots, replicas and connections",
-			"INFO is not permitted; a server that evicts locks would go unnoticed", "grant +info, or as an administrator run: redis-cli INFO"))
+			"INFO is not permitted; a server that evicts locks would go unnoticed", "grant +info, or as an administrator run: "+cli+" INFO"))
 	} else if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, Explain(err))
 	}
@@ -29,9 +32,9 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 	set := func(settings ...string) string { // in memory, then in the server's file
 		var commands []string
 		for pair := range slices.Chunk(settings, 2) {
-			commands = append(commands, "redis-cli CONFIG SET "+strings.Join(pair, " "))
+			commands = append(commands, cli+" CONFIG SET "+strings.Join(pair, " "))
 		}
-		return strings.Join(append(commands, "redis-cli CONFIG REWRITE"), " && ")
+		return strings.Join(append(commands, cli+" CONFIG REWRITE"), " && ")
 	}
 	number := func(field string) int64 {
 		n, _ := strconv.ParseInt(InfoField(info, field), 10, 64)
@@ -44,7 +47,7 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 		found(true, fmt.Sprintf("%d of %d MB of memory are in use", number("used_memory")>>20, most>>20), "locks cannot be acquired once maxmemory is reached", set("maxmemory", strconv.FormatInt(2*max(most, number("used_memory")), 10)))
 	}
 	if InfoField(info, "rdb_last_bgsave_status") == "err" {
-		found(true, "the last snapshot failed", "with stop-writes-on-bgsave-error, the default, the server rejects writes until one succeeds", "see the server's log, free its disk, then: redis-cli BGSAVE")
+		found(true, "the last snapshot failed", "with stop-writes-on-bgsave-error, the default, the server rejects writes until one succeeds", "see the server's log, free its disk, then: "+cli+" BGSAVE")
 	}
 	saves, err := client.ConfigGet(ctx, "*append*").Result()
 	if err != nil && !Answered(err) {
@@ -70,10 +73,25 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 		}
 	} else {
 		all = append(all, checkup.Unchecked(addr+": persistence (appendonly, appendfsync)",
-			"CONFIG GET does not show these settings; "+effect("a restart may lose locks"), "grant +config|get, or as an administrator run: redis-cli CONFIG GET '*append*'"))
+			"CONFIG GET does not show these settings; "+effect("a restart may lose locks"), "grant +config|get, or as an administrator run: "+cli+" CONFIG GET '*append*'"))
 	}
 	if most, now := number("maxclients"), number("connected_clients"); most > 0 && now > most/10*9 {
 		found(true, fmt.Sprintf("%d of %d connections are in use", now, most), "at maxclients, new clients cannot acquire locks and reconnecting ones cannot renew them", set("maxclients", strconv.FormatInt(2*max(most, now), 10)))
 	}
 	return all, nil
 }
+
+// cliFor returns the redis-cli command for addr. Without options it would change the local server.
+func cliFor(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
+	switch {
+	case err == nil && plainWord.MatchString(host+port):
+		return "redis-cli -h " + host + " -p " + port
+	case strings.HasPrefix(addr, "/") && plainWord.MatchString(addr):
+		return "redis-cli -s " + addr
+	}
+	return "redis-cli -h HOST -p PORT"
+}
+
+// plainWord matches what needs no quotes in a shell.
+var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
