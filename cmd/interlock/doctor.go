@@ -197,7 +197,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	e.scheme = u.Scheme
 	opts := lockerOptions(u)
 	s, err := open.Open(checkup.ReadOnly(ctx), u)
-	if errors.Is(err, lock.ErrUnsupported) || reachedReplica(err) {
+	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
 		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}}, nil
 	} else if err != nil {
 		return nil, err
@@ -215,11 +215,6 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	}
 	found, err := patient.Checkup(ctx)
 	return append(all, found...), err
-}
-
-// reachedReplica compares text, since that is all that an error about several addresses keeps of each.
-func reachedReplica(err error) bool {
-	return errors.Is(err, checkup.ErrReplica) || errors.Is(err, lock.ErrUnavailable) && strings.Contains(err.Error(), checkup.ErrReplica.Error())
 }
 
 // lockerOptions reads the parameters of u that must fit the store's limits.

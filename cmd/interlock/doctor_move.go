@@ -71,7 +71,7 @@ func checkMove(ctx context.Context, first, second *examined, typed stores, jobs 
 	differences := slices.Concat(compareStores(second, first), compareStores(first, second))
 	err := checkPair(ctx, first, second)
 	if isMisuse(err) {
-		f := moveProblem(refusalText(err, first, second), "no program gets a lock with these two URLs", "correct them, and repeat doctor for the token base and the records")
+		f := moveProblem(refusalText(ctx, err, first, second), "no program gets a lock with these two URLs", "correct them, and repeat doctor for the token base and the records")
 		f.Grave = true
 		return append(differences, f), nil
 	}
@@ -83,10 +83,19 @@ func checkMove(ctx context.Context, first, second *examined, typed stores, jobs 
 	return slices.Concat([]moveFinding{opens}, differences, checkTokens(ctx, first, second), records), err
 }
 
+// isUnsupported reports whether lock.Open refuses the server even without a second store.
+func (e *examined) isUnsupported(ctx context.Context) bool {
+	l, err := lock.Open(checkup.ReadOnly(ctx), e.url)
+	if err == nil {
+		_ = l.Close() // it has no locks
+	}
+	return errors.Is(err, lock.ErrUnsupported)
+}
+
 // refusalText says why the pair does not open. A server's problem stands under its store already.
-func refusalText(err error, both ...*examined) string {
+func refusalText(ctx context.Context, err error, both ...*examined) string {
 	for _, e := range both {
-		if e.grave && errors.Is(err, lock.ErrUnsupported) && strings.HasPrefix(err.Error(), e.position+": ") {
+		if e.grave && errors.Is(err, lock.ErrUnsupported) && e.isUnsupported(ctx) {
 			return e.label() + " does not open until its problems are fixed"
 		}
 	}

@@ -205,22 +205,12 @@ func (o *runOptions) lossText(name string, err error, end supervise.Ending) stri
 	}
 	text := fmt.Sprintf("lock %q could not be renewed in time", name)
 	if lostErr, ok := errors.AsType[*lock.LostError](err); ok {
-		text = causeOnce(lostErr)
+		text = lostErr.Error()
 	}
 	if end.Aborted {
 		return text + "; command terminated"
 	}
 	return text
-}
-
-// causeOnce returns err's text. That of a pair includes its store's own LostError, with the same cause.
-func causeOnce(err *lock.LostError) string {
-	bare := (&lock.LostError{Name: err.Name, Cause: err.Cause}).Error()
-	detail, ok := strings.CutPrefix(err.Error(), bare)
-	if !ok {
-		return err.Error()
-	}
-	return bare + strings.NewReplacer(": "+bare, "", ": "+err.Cause.String(), "").Replace(detail)
 }
 
 // findCommand checks that the command can be executed, before run takes the lock.

@@ -75,6 +75,8 @@ func (p *Pool) connectTo(ctx context.Context, server string, replaces bool) (*co
 		switch {
 		case len(untried) == 0:
 			return nil, loginError(attempts)
+		case exhausted && errors.Is(err, ErrReplica):
+			return nil, fmt.Errorf("%w: %s is unreachable, and %s answers: %w", driver.ErrUnavailable, untried[0], reached, ErrReplica)
 		case exhausted:
 			return nil, fmt.Errorf("%w: %s is unreachable, and %s answers: %v", driver.ErrUnavailable, untried[0], reached, redact(err))
 		}
