@@ -42,8 +42,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
 // Options are the settings of the store.

@@ -13,12 +13,12 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/label"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
 // Store keeps locks in one server. Its methods may be called concurrently.

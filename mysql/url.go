@@ -12,9 +12,9 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
 func init() { driver.Register(open, "mysql", "mysqls", "mariadb") }

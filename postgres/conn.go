@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/engine/warmup"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 

@@ -51,8 +51,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 

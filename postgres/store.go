@@ -13,11 +13,11 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/strictopen"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/engine/warmup"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 

@@ -47,9 +47,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
 // Options are the settings for [New]. The zero value is ready to use.

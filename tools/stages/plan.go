@@ -89,6 +89,7 @@ var plan = []stage{
 	{"acceptance-sample", gateOnly, []step{
 		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
+	{"layers", gateOnly, []step{{in: "internal/harness/testserver", run: "^Test(ImportDirection|Transports_.*)$", mode: noRace}}},
 	{"job-cases", gateOnly, []step{{in: "cmd/interlock " + builtCommand, run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
 	{"last-release", gateOnly, []step{
 		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},

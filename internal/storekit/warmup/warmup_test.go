@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/engine/warmup"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
 func TestTTL(t *testing.T) {
