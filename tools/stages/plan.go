@@ -19,7 +19,7 @@ const (
 	// programs start processes or servers in nearly all their tests.
 	programs = builtCommand + "cmd/interlock storetest/... internal/harness/... test/interop "
 	// largeImports take long to compile, with clients such as those of S3, Kubernetes, MongoDB and SQLite.
-	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect "
+	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect test/urls "
 	// suites have scripts of their own.
 	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
 	notQuick = suites + programs + "test/fence test/sqltable examples/... "
