@@ -121,11 +121,16 @@ func (j *jobRun) run(ctx context.Context, run once.Run) error {
 	return nil
 }
 
+// followsMiss reports whether the call was for the current period, has missed that, and period has become the current one.
+func (j *jobRun) followsMiss(period time.Time) bool {
+	return j.scheduled.IsZero() && j.within > 0 && time.Since(j.first) > j.within && period.Equal(time.Now().Truncate(j.every))
+}
+
 func (j *jobRun) checkStart(ctx context.Context, period time.Time) {
 	switch h, _ := lock.FromContext(ctx); {
 	case !period.After(j.before):
 		j.fail(RuleOnce, jobName, "%s runs the period %v, and %v was recorded", j.who, j.seconds(period), j.seconds(j.before))
-	case !period.Equal(j.first) && !period.Equal(j.last), j.scheduled.IsZero() && time.Now().Before(period), h.Name() != j.name:
+	case !period.Equal(j.first) && !period.Equal(j.last) && !j.followsMiss(period), j.scheduled.IsZero() && time.Now().Before(period), h.Name() != j.name:
 		j.fail(RuleStart, jobName, "%s runs the period %v under %s, and %v of %s is due", j.who, j.seconds(period), h.Name(), j.seconds(j.first), j.name)
 	case j.within > 0 && time.Since(period) > j.within:
 		j.fail(RuleDeadline, jobName, "%s starts after %v, and had %v", j.who, time.Since(period), j.within)
