@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/interlock-go/lock/fence/internal/fencing"
@@ -64,47 +63,23 @@ func (c sqlConn) Wrapped() bool {
 	return !plain
 }
 
-// configure applies the settings that belong to a connection and not to a transaction. It
-// returns the statement that undoes them, if one is needed.
-func (d SQL) configure(ctx context.Context, conn sqlConn, mode fencing.Mode) (reset string, err error) {
-	switch d.table.Dialect {
-	case &fencing.SQLite: // the start of a transaction may wait too
-		return "", fencing.SetBusyTimeout(ctx, conn)
-	case &fencing.MySQL:
-		limit := d.table.IdleSeconds(ctx)
-		if limit > 0 && mode != fencing.Exclusive {
-			return mysqlRestore, conn.Exec(ctx, fmt.Sprintf(mysqlSaveAndLimit, limit))
-		}
-		if limit > 0 {
-			return limitMySQL(ctx, conn, limit)
-		}
-	}
-	return "", nil
+// undo has the statements that restore a connection's settings. Each may be empty.
+type undo struct {
+	afterCheck string // for what only the check needs
+	reset      string // for everything
 }
 
-// These do what limitMySQL does, in one round trip less. Write does without them, because a
-// proxy may stop sharing a connection that has user variables.
-const (
-	mysqlSaveAndLimit = `SET @interlock_idle = @@SESSION.wait_timeout, @interlock_read = @@SESSION.net_read_timeout, @interlock_write = @@SESSION.net_write_timeout,
-		SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, %[1]d) AS UNSIGNED),
-		SESSION net_read_timeout = CAST(LEAST(@@SESSION.net_read_timeout, %[1]d) AS UNSIGNED),
-		SESSION net_write_timeout = CAST(LEAST(@@SESSION.net_write_timeout, %[1]d) AS UNSIGNED)`
-	mysqlRestore = `SET SESSION wait_timeout = @interlock_idle, net_read_timeout = @interlock_read, net_write_timeout = @interlock_write`
-)
-
-// limitMySQL limits how long the server waits for the client: between statements, and within
-// one while it reads or writes. It returns the statement that undoes that.
-func limitMySQL(ctx context.Context, conn sqlConn, seconds int64) (reset string, err error) {
-	const set = "SET SESSION wait_timeout = %d, net_read_timeout = %d, net_write_timeout = %d"
-	var text string
-	if err := conn.Scan(ctx, &text, "SELECT CONCAT_WS(' ', @@SESSION.wait_timeout, @@SESSION.net_read_timeout, @@SESSION.net_write_timeout)"); err != nil {
-		return "", err
+// configure applies the settings that belong to a connection and not to a transaction.
+func (d SQL) configure(ctx context.Context, conn sqlConn, mode fencing.Mode) (undo, error) {
+	switch d.table.Dialect {
+	case &fencing.SQLite: // the start of a transaction may wait too
+		return undo{}, fencing.SetBusyTimeout(ctx, conn)
+	case &fencing.MySQL:
+		if limit := d.table.IdleSeconds(ctx); limit > 0 {
+			return limitMySQL(ctx, conn, mode, limit)
+		}
 	}
-	var idle, read, write int64
-	if _, err := fmt.Sscan(text, &idle, &read, &write); err != nil || max(idle, read, write) <= seconds {
-		return "", err
-	}
-	return fmt.Sprintf(set, idle, read, write), conn.Exec(ctx, fmt.Sprintf(set, min(idle, seconds), min(read, seconds), min(write, seconds)))
+	return undo{}, nil
 }
 
 // release returns conn to its pool after the statement reset, or discards it if that fails.

@@ -118,15 +118,17 @@ func (d SQL) Table(name string) SQL { return SQL{d.table.WithName(name)} }
 // a stopped holder does not block the next one. The limit is rounded up to seconds, and never
 // lengthens the database's own. With 0 or less none is set.
 //
-// The default is the TTL of the lock that ctx comes from, or [lock.DefaultTTL]. On MySQL only
-// Write, WriteShared and Raise set the limit, which there also applies within a statement.
-// With Check or CheckShared, set the session's wait_timeout, net_read_timeout and
-// net_write_timeout yourself. SQLite has no limit.
+// The default is the TTL of the lock that ctx comes from, or [lock.DefaultTTL]. SQLite has no limit.
 //
-// Postgres cannot limit a pause within a statement, such as COPY. Unless the limit is 0, a
-// writer with a greater token ends such a transaction instead, for the first 16 resources that
-// the transaction has checked. It needs the same role, or pg_signal_backend and
-// pg_read_all_stats.
+// On MySQL only Write, WriteShared and Raise set the limit, which there also applies within a
+// statement. In WriteShared it limits each wait for a row too, which then fails with error 1205.
+// With Check or CheckShared, set the session's wait_timeout, net_read_timeout, net_write_timeout
+// and innodb_lock_wait_timeout yourself.
+//
+// On Postgres, a writer that has waited for about two seconds ends the transactions of lower
+// tokens that wait for a lock, or are paused within a statement such as COPY. It needs the same
+// role, or pg_signal_backend and pg_read_all_stats. This applies to the first 16 resources of a
+// transaction, unless the limit is 0.
 func (d SQL) IdleTimeout(limit time.Duration) SQL { return SQL{d.table.WithIdleTimeout(limit)} }
 
 // Schema returns the statement that creates the table if it does not exist.
@@ -154,8 +156,18 @@ func (d SQL) Migrate(ctx context.Context, db *sql.DB) error {
 // that the database has seen, or not at all. If tx is rolled back, so is the token.
 //
 // Check returns a [*StaleError] if the database has seen a greater token; then roll tx
-// back. Above the isolation level READ COMMITTED, a race with another holder can end in
-// the database's serialization failure instead; then repeat the transaction.
+// back. Above the isolation level READ COMMITTED, it can return the database's serialization
+// failure if another transaction for the resource has ended since tx began; then repeat the
+// transaction. On Postgres this process then holds back its new shared transactions for a moment,
+// so that a retry can pass. Call Raise first to stop those of an earlier holder.
+//
+// Above READ COMMITTED, tx can miss earlier writes without an error in these cases, so use READ
+// COMMITTED for them:
+//   - On MySQL, if tx has read anything before Check.
+//   - On Postgres, those of a shared transaction that ends during or just before Check, if it was
+//     checked inside a savepoint, the tokens are in a view, or tx has checked 16 other resources.
+//   - On Postgres, those of shared transactions, if the role lacks the default rights to PL/pgSQL
+//     and the server's functions, or has SELECT only on single columns of the tokens.
 //
 // After an error of the database, roll tx back and do nothing else in it. After a deadlock
 // MySQL has already done that, and would commit each further statement without the token.
@@ -208,15 +220,23 @@ func (d SQL) check(ctx context.Context, tx Tx, mode fencing.Mode, resource strin
 // The database ends the transaction if write sends no statement for as long as the lock's
 // TTL: see [SQL.IdleTimeout].
 //
+// If Postgres answers the check with a serialization failure, Write begins again, and may raise
+// the token in a separate transaction. It calls write at most once. [SQL.Check] has the limits
+// above READ COMMITTED.
+//
 // Calls for one resource run one at a time. So write must not begin another fenced transaction
 // for the resource, which returns [lock.ErrInvalid], or wait for a goroutine that does.
 func (d SQL) Write(ctx context.Context, db *sql.DB, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
+	return d.write(ctx, db, fencing.Exclusive, resource, token, write)
+}
+
+func (d SQL) write(ctx context.Context, db *sql.DB, mode fencing.Mode, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
 	leave, err := d.enter(db, resource, token, write)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	return d.transact(ctx, db, fencing.Exclusive, resource, token, write)
+	return fencing.Write(mode, write, d.transactions(ctx, db, resource, token))
 }
 
 // enter refuses invalid arguments and nested calls.
@@ -228,6 +248,16 @@ func (d SQL) enter(db *sql.DB, resource string, token lock.Token, write func(tx 
 		return nil, fmt.Errorf("fence %q: %w: nil database or function", resource, lock.ErrInvalid)
 	}
 	return d.table.Enter(db, resource, token)
+}
+
+func (d SQL) transactions(ctx context.Context, db *sql.DB, resource string, token lock.Token) fencing.Transact[*sql.Tx] {
+	transact := func(mode fencing.Mode, write func(*sql.Tx) error) error {
+		return d.transact(ctx, db, mode, resource, token, write)
+	}
+	if limit := d.table.IdleSeconds(ctx); limit > 0 && d.table.Dialect == &fencing.MySQL {
+		return keepWaiting(ctx, db, limit, transact)
+	}
+	return transact
 }
 
 func (d SQL) transact(ctx context.Context, db *sql.DB, mode fencing.Mode, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
@@ -246,6 +276,11 @@ func (d SQL) transact(ctx context.Context, db *sql.DB, mode fencing.Mode, resour
 	defer tx.Rollback() //nolint:errcheck // no error after Commit
 	if err := d.check(ctx, tx, mode, resource, token); err != nil {
 		return err
+	}
+	if s.afterCheck != "" {
+		if err := (sqlConn{tx}).Exec(ctx, s.afterCheck); err != nil {
+			return fmt.Errorf("fence %q: %w", resource, err)
+		}
 	}
 	if err := write(tx); err != nil {
 		return err
@@ -267,5 +302,5 @@ func (d SQL) transact(ctx context.Context, db *sql.DB, mode fencing.Mode, resour
 // Raise raises the resource's token in a separate transaction. Call it once after Acquire,
 // before anything is read, if each write then compares the token by itself.
 func (d SQL) Raise(ctx context.Context, db *sql.DB, resource string, token lock.Token) error {
-	return d.Write(ctx, db, resource, token, func(*sql.Tx) error { return nil })
+	return d.write(ctx, db, fencing.RaiseOnly, resource, token, func(*sql.Tx) error { return nil })
 }

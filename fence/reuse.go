@@ -21,8 +21,8 @@ const (
 // session is a connection with the fence's settings.
 type session struct {
 	sessionKey
+	undo
 	conn  *sql.Conn
-	reset string // the statement that undoes the settings, if any
 	taken time.Time
 	waits int64       // the pool's WaitCount before conn was taken
 	timer *time.Timer // releases a spare session; whoever stops it owns the session
@@ -41,7 +41,7 @@ var (
 // openSession returns a spare session, or configures a connection from db.
 func (d SQL) openSession(ctx context.Context, db *sql.DB, mode fencing.Mode) (*session, error) {
 	key := sessionKey{db, d.table.IdleSeconds(ctx)}
-	if mode != fencing.Exclusive {
+	if mode.Shares() {
 		if s := takeSpare(key); s != nil {
 			if s.revalidate(ctx) == nil {
 				return s, nil
@@ -54,12 +54,12 @@ func (d SQL) openSession(ctx context.Context, db *sql.DB, mode fencing.Mode) (*s
 	if err != nil {
 		return nil, err
 	}
-	reset, err := d.configure(ctx, sqlConn{conn}, mode)
+	undo, err := d.configure(ctx, sqlConn{conn}, mode)
 	if err != nil {
-		release(ctx, conn, reset)
+		release(ctx, conn, undo.reset)
 		return nil, err
 	}
-	return &session{sessionKey: key, conn: conn, reset: reset, taken: time.Now(), waits: waits}, nil
+	return &session{sessionKey: key, conn: conn, undo: undo, taken: time.Now(), waits: waits}, nil
 }
 
 func takeSpare(key sessionKey) *session {

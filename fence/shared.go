@@ -18,19 +18,18 @@ import (
 // The first call with a new token raises it in a separate transaction, so it stays raised if
 // write fails. On SQLite, which has one writer at a time, WriteShared is the same as Write.
 //
-// On Postgres, use READ COMMITTED: at a higher level, a Write or Check that has waited for shared
-// transactions can miss their writes. A transaction shares only its first 16 resources, and none
-// if the role may not use advisory locks, PL/pgSQL or pg_locks. Overlapping transactions use up
-// multixact IDs, so at hundreds a second, watch the size of pg_multixact.
+// On MySQL, a statement waits for a row no longer than [SQL.IdleTimeout].
+//
+// On Postgres, a transaction shares only its first 16 resources, and none if the role may not use
+// advisory locks, PL/pgSQL or pg_locks. Overlapping transactions use up multixact IDs, so at
+// hundreds a second, watch the size of pg_multixact.
 func (d SQL) WriteShared(ctx context.Context, db *sql.DB, resource string, token lock.Token, write func(tx *sql.Tx) error) error {
 	leave, err := d.enter(db, resource, token, write)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	return fencing.WriteShared(ctx, d.table, db, resource, token, write, func(mode fencing.Mode, write func(*sql.Tx) error) error {
-		return d.transact(ctx, db, mode, resource, token, write)
-	})
+	return fencing.WriteShared(ctx, d.table, db, resource, token, write, d.transactions(ctx, db, resource, token))
 }
 
 // CheckShared is [SQL.CheckTx] for transactions that run at the same time, as those of
@@ -40,6 +39,8 @@ func (d SQL) WriteShared(ctx context.Context, db *sql.DB, resource string, token
 // Call [SQL.Raise] once with each new token, before these transactions begin. Otherwise
 // CheckShared returns [lock.ErrInvalid]. So does a later Check of the resource in tx, which
 // could deadlock. On SQLite, CheckShared is the same as CheckTx.
+//
+// [SQL.Check] has the limits above READ COMMITTED.
 //
 // Finish tx in the goroutine that checked it, whose next transaction may otherwise be refused
 // as a nested call.

@@ -84,16 +84,21 @@ func Write(ctx context.Context, db Beginner, resource string, token lock.Token, 
 
 // Write is [Write] with f's settings.
 func (f Fence) Write(ctx context.Context, db Beginner, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
+	return f.write(ctx, db, fencing.Exclusive, resource, token, write)
+}
+
+func (f Fence) write(ctx context.Context, db Beginner, mode fencing.Mode, resource string, token lock.Token, write func(tx pgx.Tx) error) error {
 	leave, err := f.enter(db, resource, token, write)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	mode := fencing.Exclusive
 	if _, ok := db.(pgx.Tx); ok { // the user's transaction outlasts the savepoint
-		mode = fencing.Transferable
+		return f.transact(ctx, db, fencing.Transferable, resource, token, write)
 	}
-	return f.transact(ctx, db, mode, resource, token, write)
+	return fencing.Write(mode, write, func(mode fencing.Mode, write func(pgx.Tx) error) error {
+		return f.transact(ctx, db, mode, resource, token, write)
+	})
 }
 
 // enter refuses invalid arguments and nested calls.
@@ -138,7 +143,7 @@ func Raise(ctx context.Context, db Beginner, resource string, token lock.Token) 
 
 // Raise is [Raise] with f's settings.
 func (f Fence) Raise(ctx context.Context, db Beginner, resource string, token lock.Token) error {
-	return f.Write(ctx, db, resource, token, func(pgx.Tx) error { return nil })
+	return f.write(ctx, db, fencing.RaiseOnly, resource, token, func(pgx.Tx) error { return nil })
 }
 
 // Migrate is [fence.SQL.Migrate] for pgx: it creates the table interlock_fence if it does

@@ -23,6 +23,9 @@ func (f Fence) WriteShared(ctx context.Context, db Beginner, resource string, to
 	}
 	defer leave()
 	return fencing.WriteShared(ctx, f.table(), db, resource, token, write, func(mode fencing.Mode, write func(pgx.Tx) error) error {
+		if _, ok := db.(pgx.Tx); ok && mode == fencing.RaiseOnly { // the snapshot outlasts the savepoint
+			mode = fencing.Exclusive
+		}
 		return f.transact(ctx, db, mode, resource, token, write)
 	})
 }

@@ -45,8 +45,8 @@ func nestedCalls(t *testing.T, s sharedServer) {
 			}
 			wg.Go(func() {
 				outerShared, innerShared := strings.HasSuffix(outer, "Shared"), strings.HasSuffix(inner, "Shared")
-				err := calls[outer](ctx, resource, 5, func(again rechecks) (err error) {
-					check, isCheck := again[inner]
+				err := calls[outer](ctx, resource, 5, func(tx openTx) (err error) {
+					check, isCheck := tx.recheck[inner]
 					if isCheck {
 						err = want(innerShared || !outerShared, check())
 					}
@@ -81,14 +81,14 @@ func nestedBehindSuccessor(t *testing.T, s sharedServer) {
 	calls, ctx := s.open(t, 3, time.Hour), expect.Context(t)
 	successor := make(chan error, 1)
 	s.awaitWaiters(t, 0)
-	must(t, calls["WriteShared"](ctx, t.Name(), 5, func(again rechecks) error {
+	must(t, calls["WriteShared"](ctx, t.Name(), 5, func(tx openTx) error {
 		go func() { successor <- calls["Write"](ctx, t.Name(), 6, writeNothing) }()
 		s.awaitWaiters(t, 1)
 		for _, inner := range []string{"CheckShared", "WriteShared", "Write"} {
 			wantNested(t, inner, calls[inner](ctx, t.Name(), 5, writeNothing))
 		}
-		wantNested(t, "Check in the transaction", again["Check"]())
-		return again["CheckShared"]()
+		wantNested(t, "Check in the transaction", tx.recheck["Check"]())
+		return tx.recheck["CheckShared"]()
 	}))
 	must(t, <-successor)
 }
@@ -107,16 +107,16 @@ func othersQueue(t *testing.T, s sharedServer) {
 		go func() {
 			checked <- calls["Check"](ctx, t.Name(), 5, writeNothing)
 			<-begin
-			call := func(rechecks) error { return calls[name](ctx, t.Name(), 5, writeNothing) }
+			call := func(openTx) error { return calls[name](ctx, t.Name(), 5, writeNothing) }
 			if name == "Write" {
 				results <- elsewhere[name](ctx, t.Name(), 5, call)
 			} else {
-				results <- call(nil)
+				results <- call(openTx{})
 			}
 		}()
 		must(t, <-checked)
 	}
-	must(t, calls["Write"](ctx, t.Name(), 5, func(rechecks) error {
+	must(t, calls["Write"](ctx, t.Name(), 5, func(openTx) error {
 		close(begin)
 		s.awaitWaiters(t, 2)
 		select {

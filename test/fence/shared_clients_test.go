@@ -17,15 +17,37 @@ import (
 )
 
 // fencedCall runs inside in a fenced transaction. inside may check that transaction again.
-type fencedCall func(ctx context.Context, resource string, token lock.Token, inside func(again rechecks) error) error
+type fencedCall func(ctx context.Context, resource string, token lock.Token, inside func(tx openTx) error) error
 
-// rechecks has Check and CheckShared for an open transaction.
-type rechecks map[string]func() error
+// openTx is a transaction that has passed its check.
+type openTx struct {
+	recheck map[string]func() error // Check and CheckShared
+	sql     *sql.Tx                 // one of these is set
+	pgx     pgx.Tx
+}
+
+func (tx openTx) exec(ctx context.Context, statement string) (err error) {
+	if tx.sql != nil {
+		_, err = tx.sql.ExecContext(ctx, statement)
+	} else {
+		_, err = tx.pgx.Exec(ctx, statement)
+	}
+	return err
+}
+
+func (tx openTx) number(ctx context.Context, query string) (n int, err error) {
+	if tx.sql != nil {
+		err = tx.sql.QueryRowContext(ctx, query).Scan(&n)
+	} else {
+		err = tx.pgx.QueryRow(ctx, query).Scan(&n)
+	}
+	return n, err
+}
 
 // fencedCalls has Write, WriteShared, Check and CheckShared on one pool.
 type fencedCalls map[string]fencedCall
 
-func writeNothing(rechecks) error { return nil }
+func writeNothing(openTx) error { return nil }
 
 // sharedServer is a database, and one way to reach it.
 type sharedServer struct {
@@ -68,12 +90,15 @@ type (
 
 func callsOn[DB, Tx any](db DB, write, writeShared writeFunc[DB, Tx], check, checkShared checkFunc[Tx], transact func(context.Context, func(Tx) error) error) fencedCalls {
 	call := func(write writeFunc[DB, Tx]) fencedCall {
-		return func(ctx context.Context, resource string, token lock.Token, inside func(rechecks) error) error {
+		return func(ctx context.Context, resource string, token lock.Token, inside func(openTx) error) error {
 			return write(ctx, db, resource, token, func(tx Tx) error {
-				return inside(rechecks{
+				open := openTx{recheck: map[string]func() error{
 					"Check":       func() error { return check(ctx, tx, resource, token) },
 					"CheckShared": func() error { return checkShared(ctx, tx, resource, token) },
-				})
+				}}
+				open.sql, _ = any(tx).(*sql.Tx)
+				open.pgx, _ = any(tx).(pgx.Tx)
+				return inside(open)
 			})
 		}
 	}
@@ -107,9 +132,11 @@ func sharedMySQL(t *testing.T, o testserver.MariaDBOptions) sharedServer {
 	dsn := testserver.NeedMariaDBWith(t, o).DSN()
 	admin := connect(t, "mysql", dsn)
 	exec(t, admin, fence.MySQL.Schema())
+	exec(t, admin, "CREATE TABLE data (n int)")
 	if o.MySQL {
 		exec(t, admin, "CREATE USER app")
 		exec(t, admin, "GRANT SELECT, INSERT, UPDATE ON interlock_fence TO app")
+		exec(t, admin, "GRANT SELECT, INSERT, UPDATE ON data TO app")
 	}
 	return sharedServer{
 		dialect: fence.MySQL, driver: "mysql", admin: admin,

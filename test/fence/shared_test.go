@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,7 +27,7 @@ func (s sharedServer) run(t *testing.T, name string, test func(*testing.T, share
 func TestShared_Postgres(t *testing.T) {
 	t.Parallel()
 	s, p := sharedPostgres(t)
-	sharedChecks(t, s, func(level string) string { return "&default_transaction_isolation=" + url.PathEscape(level) })
+	sharedChecks(t, s, s.postgresAt)
 	s.run(t, "successor without advisory locks", func(t *testing.T, s sharedServer) { takeOver(t, s, 0, 300*time.Millisecond) })
 	s.run(t, "transactions outlast a wait", func(t *testing.T, s sharedServer) { takeOver(t, s, time.Hour, 2*time.Second) })
 	s.run(t, "stopped in a statement", sharerStoppedInStatement)
@@ -55,9 +54,9 @@ func TestShared_SQLite_SameAsWrite(t *testing.T) {
 	d, ctx := sqlite("")(t)(t), expect.Context(t)
 	calls := sharedServer{dialect: d.SQL, driver: d.driver, dsn: d.dsn}.open(t, 1, 0)
 	must(t, calls["CheckShared"](ctx, "r", 5, writeNothing))
-	must(t, calls["WriteShared"](ctx, "r", 6, func(again rechecks) error {
+	must(t, calls["WriteShared"](ctx, "r", 6, func(tx openTx) error {
 		wantNested(t, "Write", calls["Write"](ctx, "r", 6, writeNothing))
-		return again["Check"]()
+		return tx.recheck["Check"]()
 	}))
 	if err := calls["WriteShared"](ctx, "r", 5, writeNothing); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("5 after 6: %v", err)
@@ -65,23 +64,37 @@ func TestShared_SQLite_SameAsWrite(t *testing.T) {
 }
 
 func sharedMySQLChecks(t *testing.T, s sharedServer, isolation string) {
-	sharedChecks(t, s, func(level string) string { return "&" + isolation + "='" + strings.ReplaceAll(level, " ", "-") + "'" })
-	db, ctx := connect(t, s.driver, s.dsn+"&wait_timeout=100&net_read_timeout=20&net_write_timeout=70"), expect.Context(t)
+	sharedChecks(t, s, s.mysqlAt(isolation))
+	db, ctx := connect(t, s.driver, s.dsn+"&wait_timeout=100&net_read_timeout=20&net_write_timeout=70&innodb_lock_wait_timeout=40"), expect.Context(t)
 	db.SetMaxOpenConns(1)
-	const timeouts = "SELECT CONCAT_WS(' ', @@wait_timeout, @@net_read_timeout, @@net_write_timeout)"
+	const timeouts = "SELECT CONCAT_WS(' ', @@wait_timeout, @@net_read_timeout, @@net_write_timeout, @@innodb_lock_wait_timeout)"
 	var inside, after string
 	must(t, s.dialect.IdleTimeout(time.Minute).WriteShared(ctx, db, "'?\\\x00\xff", 1, func(*sql.Tx) error { return nil })) // its connection has other limits
 	must(t, s.dialect.WriteShared(ctx, db, "'?\\\x00\xff", 1, func(tx *sql.Tx) error { return tx.QueryRowContext(ctx, timeouts).Scan(&inside) }))
 	must(t, db.QueryRowContext(ctx, timeouts).Scan(&after))
-	if inside != "30 20 30" || after != "100 20 70" {
+	if inside != "30 20 30 30" || after != "100 20 70 40" {
 		t.Errorf("the timeouts are %s in the transaction and %s after it", inside, after)
 	}
+	must(t, s.dialect.Write(ctx, db, "r", 1, func(tx *sql.Tx) error { return tx.QueryRowContext(ctx, timeouts).Scan(&inside) }))
+	must(t, s.dialect.Raise(ctx, db, "r", 1))
+	must(t, db.QueryRowContext(ctx, timeouts).Scan(&after))
+	if inside != "30 20 30 40" || after != "100 20 70 40" {
+		t.Errorf("the timeouts are %s in a Write and %s after it", inside, after)
+	}
+	impatient := connect(t, s.driver, s.dsn+"&innodb_lock_wait_timeout=2")
+	must(t, s.dialect.IdleTimeout(time.Hour).Write(ctx, db, "r", 1, func(*sql.Tx) error {
+		start := time.Now()
+		err := s.dialect.IdleTimeout(time.Second).Raise(ctx, impatient, "r", 2)
+		if waited := time.Since(start); err == nil || !strings.Contains(err.Error(), "Error 1205") || waited < 2*time.Second {
+			t.Errorf("got %v after %v, want a lock wait timeout, and not before the connection's own", err, waited)
+		}
+		return nil
+	}))
 }
 
-func sharedChecks(t *testing.T, s sharedServer, parameter func(level string) string) {
-	for _, level := range []string{"read committed", "repeatable read", "serializable"} {
-		at := s
-		at.dsn += parameter(level)
+func sharedChecks(t *testing.T, s sharedServer, atLevel func(level string) sharedServer) {
+	for _, level := range isolationLevels {
+		at := atLevel(level)
 		at.run(t, "first use at "+level, firstUse)
 		at.run(t, "takeover at "+level, successorIsNotStarved)
 	}
@@ -105,7 +118,7 @@ func startWriters(t *testing.T, call fencedCall, token lock.Token, n, open int) 
 		wg.Go(func() {
 			count := sync.OnceFunc(func() { inside.Add(1) })
 			defer count() // if it fails
-			errs[i] = call(ctx, t.Name(), token, func(rechecks) error {
+			errs[i] = call(ctx, t.Name(), token, func(openTx) error {
 				count()
 				<-paused.Done()
 				return nil
@@ -147,7 +160,7 @@ func takeOver(t *testing.T, s sharedServer, successorIdle, longest time.Duration
 		wg.Go(func() {
 			var err error
 			for err == nil {
-				err = calls["WriteShared"](ctx, t.Name(), 5, func(rechecks) error {
+				err = calls["WriteShared"](ctx, t.Name(), 5, func(openTx) error {
 					own, start := entered.Add(1), time.Now()
 					for entered.Load() == own && time.Since(start) < longest {
 						time.Sleep(5 * time.Millisecond)
@@ -164,7 +177,7 @@ func takeOver(t *testing.T, s sharedServer, successorIdle, longest time.Duration
 		})
 	}
 	expect.Within(t, 30*time.Second, "a stream of writers", func() bool { return entered.Load() > 10 })
-	must(t, successor["Write"](ctx, t.Name(), 6, func(rechecks) error { raised.Store(true); return nil }))
+	must(t, successor["Write"](ctx, t.Name(), 6, func(openTx) error { raised.Store(true); return nil }))
 }
 
 func pausedSharers(t *testing.T, s sharedServer) {

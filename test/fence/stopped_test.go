@@ -3,8 +3,10 @@ package sqltest
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // stoppedReader calls a function in place of its first Read, as if its process stopped there.
@@ -123,4 +126,65 @@ func TestRaise_MariaDBWriterStoppedInAStatement(t *testing.T) {
 			t.Errorf("%s: the next holder got %v and the stopped one %v, want only the second to fail", name, next, err)
 		}
 	}
+}
+
+// stoppingTx stops for good after its wait for the resource.
+type stoppingTx struct{ *sql.Tx }
+
+func (tx stoppingTx) ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error) {
+	result, err := tx.Tx.ExecContext(ctx, statement, args...)
+	if strings.HasPrefix(statement, "DO ") {
+		<-ctx.Done()
+	}
+	return result, err
+}
+
+func TestWriteShared_StoppedWritersQueuedBehindRaise_EndsThem(t *testing.T) {
+	t.Parallel()
+	s, _ := sharedPostgres(t)
+	db, successor := connect(t, s.driver, s.dsn), s.open(t, 1, time.Hour)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	must(t, successor["Write"](ctx, "r", 6, func(openTx) error {
+		for range 4 {
+			tx, err := db.BeginTx(ctx, nil)
+			must(t, err)
+			wg.Go(func() {
+				if s.dialect.IdleTimeout(time.Hour).CheckTx(ctx, stoppingTx{tx}, "r", 5) == nil {
+					t.Error("5 passed after 6")
+				}
+			})
+		}
+		s.awaitWaiters(t, 4)
+		return nil
+	}))
+	must(t, successor["WriteShared"](ctx, "r", 6, writeNothing))
+}
+
+// With tokens this large, the advisory locks of other resources often read as lower ones.
+func TestCheck_EqualOrHigherTokenWaits_IsNotEnded(t *testing.T) {
+	t.Parallel()
+	const token = lock.Token(1 << 62)
+	s, p := sharedPostgres(t)
+	ctx := expect.Context(t)
+	impatient, result := connect(t, s.driver, "postgres://postgres@"+p.Addr()+"/postgres?lock_timeout=1500"), make(chan error, 1)
+	must(t, s.open(t, 1, time.Hour)["Check"](ctx, "r", token, func(openTx) error {
+		tx := beginSnapshot(t, s.admin)
+		_, err := tx.ExecContext(ctx, "SET LOCAL deadlock_timeout = '1min'") // or it would end the lower token first
+		must(t, err)
+		for i := range 15 {
+			must(t, s.dialect.Check(ctx, tx, strings.Repeat("x", i+1), token))
+		}
+		go func() { result <- errors.Join(s.dialect.Check(ctx, tx, "r", token), tx.Commit()) }()
+		s.awaitWaiters(t, 1)
+		for _, rival := range []lock.Token{token - 1, token} {
+			if err := s.dialect.Raise(ctx, impatient, "r", rival); err == nil || !strings.Contains(err.Error(), "lock timeout") {
+				t.Errorf("token %d: %v, want it to wait for its lock_timeout", rival, err)
+			}
+		}
+		return nil
+	}))
+	must(t, <-result)
 }

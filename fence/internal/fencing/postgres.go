@@ -1,12 +1,14 @@
 package fencing
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/interlock-go/lock"
 )
@@ -38,6 +40,7 @@ SELECT json_build_object(
 	'count', CASE WHEN has_function_privilege('pg_try_advisory_xact_lock(bigint)', 'EXECUTE')
 			AND EXISTS (SELECT FROM pg_catalog.pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
 		THEN set_config('interlock.fence_count', (coalesce(nullif(current_setting('interlock.fence_count', true), ''), '0')::int + 1)::text, true)::int END,
+	'snapshot', current_setting('transaction_isolation') IN ('repeatable read', 'serializable'),
 	'mayQueue', has_table_privilege('pg_catalog.pg_locks', 'SELECT'),
 	'shared', current_setting('interlock.fence_shared', true),
 	'role', quote_ident(current_user),
@@ -67,6 +70,7 @@ func (t Table) parsePrepared(ctx context.Context, reply string) (names []string,
 		Role     string `json:"role"`
 		Count    int    `json:"count"`
 		MayQueue bool   `json:"mayQueue"`
+		Snapshot bool   `json:"snapshot"`
 		Shared   string `json:"shared"`
 		Tables   []struct {
 			Schema  string `json:"schema"`
@@ -80,6 +84,10 @@ func (t Table) parsePrepared(ctx context.Context, reply string) (names []string,
 	}
 	advisory := found.Count > 0 && found.Count <= maxShown
 	state = postgresState{show: advisory && t.IdleSeconds(ctx) > 0, mayShare: advisory && found.MayQueue, sharedKeys: strings.Fields(found.Shared)}
+	state.mayLock, state.snapshot = advisory, found.Snapshot && found.Count > 0
+	if found.Count == 1 { // later it has locks, and the server could not see a deadlock
+		state.pauseLimit = min(maxPause, cmp.Or(time.Duration(t.IdleSeconds(ctx))*time.Second/2, maxPause))
+	}
 	state.visible = t.unqualified() == "" || len(found.Tables) > 0 && found.Tables[0].Visible
 	if len(found.Tables) == 0 {
 		return []string{t.Name}, state, nil
@@ -96,11 +104,14 @@ func (t Table) parsePrepared(ctx context.Context, reply string) (names []string,
 
 // postgresState says which advisory locks a transaction has, and which it may take.
 type postgresState struct {
-	show       bool     // it shows its token to waiters
-	mayShare   bool     // it can queue behind a successor; if not, it runs alone
-	sharedKeys []string // of its earlier Shared checks
-	visible    bool     // Table.Name resolves to the first table
-	tried      string   // the reply of postgresTryShare, if that has run
+	pauseLimit time.Duration // how long it may wait for a pause
+	snapshot   bool          // it runs above READ COMMITTED, and may run postgresCheckSnapshot
+	mayLock    bool          // it may take advisory locks
+	show       bool          // it shows its token to waiters
+	mayShare   bool          // it can queue behind a successor; if not, it runs alone
+	sharedKeys []string      // of its earlier Shared checks
+	visible    bool          // Table.Name resolves to the first table
+	tried      string        // the reply of postgresTryShare, if that has run
 }
 
 // check locks the resource's row and returns its token.
@@ -119,7 +130,10 @@ func (s postgresState) check(ctx context.Context, tx Conn, mode Mode, table, res
 	case sharing:
 		return row.shareRow(ctx, tx)
 	case mode == Shared && s.mayShare:
+		awaitPause(ctx, resource, s.pauseLimit)
 		return row.share(ctx, tx)
+	case s.snapshot && mode != RaiseOnly:
+		return row.raiseInSnapshot(ctx, tx, s)
 	case s.show:
 		return row.raiseShown(ctx, tx)
 	}

@@ -26,6 +26,9 @@ FROM (SELECT (` + strings.NewReplacer("$1", "$7", "$2", "$8").Replace(postgresPr
 
 // prepareAndShare is preparePostgres that may also run postgresTryShare.
 func (t Table) prepareAndShare(ctx context.Context, tx Conn, resource string, token lock.Token) (tables []string, state postgresState, err error) {
+	if _, paused := currentPause(resource); paused {
+		return nil, state, errPaused
+	}
 	if table, ok := lastResolved.Load(t.Name); ok {
 		idle := t.IdleSeconds(ctx)
 		row := newPostgresRow(table.(string), resource, int64(token), idle > 0)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// A Shared transaction locks the row FOR SHARE. That alone makes it safe, at every isolation
-// level and beside every release. But Postgres grants such a lock ahead of a waiting update, so
+// A Shared transaction locks the row FOR SHARE. That alone keeps out a successor, at every
+// isolation level and of every release. But Postgres grants such a lock ahead of a waiting update, so
 // overlapping writers would starve a successor. Advisory locks queue fairly, so the transaction
 // first takes a shared one on the key for which an Exclusive transaction waits.
 
@@ -50,14 +50,17 @@ const postgresWaitShared = `DO $$ DECLARE
 BEGIN ` + postgresWaitForOuter + ` LOOP
 	earlier := ` + postgresSharers + `;
 	EXIT WHEN pg_try_advisory_xact_lock_shared(args[1]);
-	BEGIN
+	BEGIN ` + postgresLimitWait + `
 		PERFORM pg_advisory_xact_lock_shared(args[1]);
+		PERFORM set_config('lock_timeout', own, true);
 		EXIT WHEN NOT earlier && ` + postgresSharers + `;
 		RAISE object_in_use;
 	EXCEPTION WHEN object_in_use THEN
 		IF clock_timestamp() >= deadline THEN RAISE lock_not_available USING MESSAGE = 'lock timeout'; END IF;
-		PERFORM pg_sleep(0.1);
+	WHEN lock_not_available THEN
+		IF clock_timestamp() >= deadline THEN RAISE; END IF; ` + postgresEndOlder + `
 	END;
+	PERFORM pg_sleep(0.1);
 END LOOP; END $$`
 
 const postgresSharers = `ARRAY(SELECT virtualtransaction FROM pg_catalog.pg_locks

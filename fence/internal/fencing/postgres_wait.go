@@ -12,11 +12,14 @@ import (
 	"strings"
 )
 
-// Postgres has no timeout for a backend that waits for its client in the middle of a statement:
-// in COPY, with a large result, or in a pipeline. So the next holder ends such a backend, if its
-// token is lower. Tokens in rows are invisible until they commit, so a transaction shows its
-// token with two advisory locks: an exclusive one on a key for the table and resource, and a
-// shared one on that key XOR the token. Fencing itself relies only on the row.
+// The idle timeout ends one transaction of a stopped holder. It does not cover a backend that waits
+// for its client in the middle of a statement: in COPY, with a large result, or in a pipeline. And
+// those that wait for a lock would get it in turn, each for a further timeout. So the next holder
+// ends all of these, if their token is lower.
+//
+// Tokens in rows are invisible until they commit, so a transaction shows its token with two
+// advisory locks: an exclusive one on a key for the table and resource, and a shared one on that
+// key XOR the token. Fencing itself relies only on the row.
 
 // maxShown is how many resources of one transaction get advisory locks. The server's lock table
 // has room for 64 locks per connection by default.
@@ -44,35 +47,43 @@ END;`
 
 const nestedMessage = "interlock: nested fenced transaction"
 
+// postgresLimitWait sets the time after which a waiter runs postgresEndOlder. It is long enough
+// for the server to detect a deadlock, and the caller's lock_timeout limits the sum.
+const postgresLimitWait = `PERFORM set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch FROM
+	least(current_setting('deadlock_timeout')::interval + '1 s', deadline - clock_timestamp()))))::bigint::text, true);`
+
+// postgresEndOlder ends the backends of lower tokens that wait for their client within a
+// statement, wait for a lock, or have done nothing since they waited for a key. A backend's other
+// advisory locks read as random tokens, so its token is the one nearest to ours.
+const postgresEndOlder = `BEGIN
+	PERFORM pg_stat_clear_snapshot();
+	PERFORM pg_terminate_backend(pid) FROM (
+		SELECT l.pid FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_stat_activity a USING (pid),
+			LATERAL (SELECT (l.classid::bigint << 32 | l.objid::bigint) # args[1] AS token) shown
+		WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND a.datname = current_database()
+			AND (a.wait_event = 'ClientWrite' OR a.wait_event = 'ClientRead' AND a.state = 'active'
+				OR a.wait_event_type = 'Lock' OR a.query LIKE '%current_setting(''interlock.fence_wait'')%')
+		GROUP BY l.pid HAVING bool_or(token = 0)
+			AND (array_agg(token ORDER BY abs(token::numeric - args[2])) FILTER (WHERE token > 0 AND l.mode = 'ShareLock'))[1] < args[2]
+	) stale;
+EXCEPTION WHEN insufficient_privilege THEN
+	NULL; -- it belongs to another role, and can only be waited for
+END;`
+
 // postgresWait waits for the key. A DO block takes no arguments, so the key and the token are
-// in a setting. Each wait is long enough for the server to detect a deadlock, and the caller's
-// lock_timeout limits their sum.
+// in a setting.
 const postgresWait = `DO $$ DECLARE
 	args bigint[] := current_setting('interlock.fence_wait');
 	own text := current_setting('lock_timeout');
 	deadline timestamptz := clock_timestamp() + nullif(own::interval, '0');
 BEGIN ` + postgresWaitForOuter + ` LOOP
-	BEGIN
-		PERFORM set_config('lock_timeout', greatest(1, ceil(1000 * extract(epoch FROM
-			least(current_setting('deadlock_timeout')::interval + '1 s', deadline - clock_timestamp()))))::bigint::text, true);
+	BEGIN ` + postgresLimitWait + `
 		PERFORM pg_advisory_xact_lock(args[1]);
 		PERFORM set_config('lock_timeout', own, true);
 		RETURN;
 	EXCEPTION WHEN lock_not_available THEN
 		IF clock_timestamp() >= deadline THEN RAISE; END IF;
-	END;
-	BEGIN
-		PERFORM pg_stat_clear_snapshot();
-		PERFORM pg_terminate_backend(pid) FROM (
-			SELECT l.pid FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_stat_activity a USING (pid),
-				LATERAL (SELECT (l.classid::bigint << 32 | l.objid::bigint) # args[1] AS token) shown
-			WHERE l.locktype = 'advisory' AND l.objsubid = 1 AND l.granted AND a.datname = current_database()
-				AND (a.wait_event = 'ClientWrite' OR a.wait_event = 'ClientRead' AND a.state = 'active')
-			GROUP BY l.pid HAVING bool_or(token = 0) AND bool_or(token > 0 AND token < args[2]) AND NOT bool_or(token = args[2])
-		) stale;
-	EXCEPTION WHEN insufficient_privilege THEN
-		NULL; -- it belongs to another role, and can only be waited for
-	END;
+	END; ` + postgresEndOlder + `
 END LOOP; END $$`
 
 // postgresRow is a token's row with its advisory keys.

@@ -1,0 +1,106 @@
+package fencing
+
+import (
+	"context"
+	"database/sql"
+	"encoding/hex"
+	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/errclass"
+)
+
+// Above READ COMMITTED, a transaction has its snapshot before it locks the token's row. If an
+// Exclusive transaction commits in between, it has changed the row, and Postgres refuses the lock.
+// A Shared one changes nothing, so its writes would be missed.
+//
+// But Postgres records the last transactions that locked a row in its xmax, and forgets one only
+// when another locks the row after its end. So if those had ended before the snapshot, all had.
+// That needs nothing from the sharers, which may be of any release.
+
+// postgresCheckSnapshot locks the row, and fails if the snapshot may miss a sharer's writes. The
+// caller has the advisory key if it can, so that nobody locks the row while xmax is being read.
+const postgresCheckSnapshot = `DO $$ DECLARE
+	args text[] := current_setting('interlock.fence_row');
+	tokens regclass := args[1];
+	resource bytea := decode(args[2], 'hex');
+	token bigint := args[3];
+	waited boolean := args[4];
+	repeats boolean := args[5];
+	snapshot txid_snapshot := txid_current_snapshot();
+	later bigint := txid_snapshot_xmax(snapshot);
+	seqscan text := current_setting('enable_seqscan');
+	inserted boolean;
+	writer xid;
+	locker xid;
+	lockers xid[];
+	id bigint;
+	missed boolean := waited; -- all that is known without xmax, as through a view
+BEGIN
+	IF EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = tokens AND attname = 'xmax' AND has_column_privilege(attrelid, attnum, 'SELECT')) THEN
+		-- At SERIALIZABLE, reading a missing row or the whole table would conflict with other resources.
+		EXECUTE format('INSERT INTO %s (resource, token) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING true', tokens) INTO inserted USING resource, token;
+		IF inserted THEN RETURN; END IF;
+		PERFORM set_config('enable_seqscan', 'off', true);
+		EXECUTE format('SELECT xmin, xmax FROM %s WHERE resource = $1 AND token <= $2 FOR NO KEY UPDATE', tokens) INTO writer, locker USING resource, token;
+		PERFORM set_config('enable_seqscan', seqscan, true);
+		IF locker IS NULL OR locker = 0 THEN RETURN; END IF;
+
+		-- xmax is a transaction or a multixact. SQL cannot tell which, so it counts as both.
+		lockers := ARRAY[locker];
+		BEGIN
+			lockers := lockers || ARRAY(SELECT m.xid FROM pg_get_multixact_members(locker) m);
+			missed := false;
+		EXCEPTION WHEN internal_error THEN missed := false; -- there is no such multixact
+		WHEN OTHERS THEN NULL;
+		END;
+		FOREACH locker IN ARRAY array_remove(lockers, writer) LOOP
+			id := later + (locker::text::bigint - later)::bit(32)::int; -- with its epoch
+			CONTINUE WHEN missed OR id < txid_snapshot_xmin(snapshot);
+			BEGIN
+				-- One in progress is this transaction. One that rolled back may have replaced one that
+				-- committed. A snapshot lists no savepoints, so id may belong to any earlier transaction.
+				missed := txid_status(id) <> 'in progress' AND (NOT txid_visible_in_snapshot(id, snapshot) OR (waited OR repeats)
+					AND EXISTS (SELECT FROM txid_snapshot_xip(snapshot) parent WHERE parent < id AND txid_status(parent) <> 'in progress'));
+			EXCEPTION WHEN invalid_parameter_value THEN NULL; -- there is no such transaction
+			END;
+		END LOOP;
+	END IF;
+	IF NOT missed THEN RETURN; END IF;
+
+	IF NOT EXISTS (SELECT FROM txid_snapshot_xip(snapshot) other WHERE txid_status(other) = 'committed') THEN
+		BEGIN
+			WHILE txid_status(later) <> 'committed' LOOP later := later + 1; END LOOP;
+		EXCEPTION WHEN invalid_parameter_value THEN RETURN; -- nothing has committed since the snapshot
+		END;
+	END IF;
+	RAISE serialization_failure USING MESSAGE = 'could not serialize access: another fenced transaction has ended since this one began; retry the transaction';
+END $$`
+
+// postgresSetRow sets the arguments of postgresCheckSnapshot. Unless the key, $5, is NULL, it
+// tries the advisory locks as postgresTryRaise does. It returns whether the caller must wait.
+const postgresSetRow = `SELECT (set_config('interlock.fence_row', ARRAY[$1::text, $2::text, ($3::bigint)::text,
+	coalesce(CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared(($5)::bigint # nullif(($6)::bigint, 0)), pg_try_advisory_xact_lock(($7)::bigint)) >= 0
+		THEN NOT pg_try_advisory_xact_lock(($5)::bigint) END, false)::text,
+	($4::boolean)::text]::text, true)::text[])[4]::boolean`
+
+// raiseInSnapshot is raiseShown above READ COMMITTED.
+func (r postgresRow) raiseInSnapshot(ctx context.Context, tx Conn, state postgresState) (int64, error) {
+	start := time.Now()
+	key, goroutineKey := sql.NullInt64{Int64: r.key, Valid: state.mayLock}, sql.NullInt64{Int64: r.goroutineKey, Valid: state.show && !r.transferable}
+	var busy bool
+	err := tx.Scan(ctx, &busy, postgresSetRow, r.table, hex.EncodeToString(r.resource), r.token, !r.transferable, key, r.shown, goroutineKey)
+	if err == nil && busy {
+		err = r.wait(ctx, tx, postgresWait)
+	}
+	if err == nil {
+		err = tx.Exec(ctx, postgresCheckSnapshot)
+	}
+	if errclass.SQLState(err) == serializationFailure {
+		pauseSharers(string(r.resource), time.Since(start))
+	}
+	if err != nil {
+		return 0, err
+	}
+	resumeSharers(string(r.resource))
+	return Postgres.For(r.table).raise(ctx, tx, r.resource, r.token)
+}
