@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -39,6 +40,7 @@ import (
 // Write calls write in a transaction that begins with [Check], and commits if write returns
 // nil. Whatever the client's settings, the transaction reads a snapshot on the primary, and a
 // majority confirms it. Writes of one resource run one at a time, also with equal tokens.
+// Those with the same client and token wait for each other in the process.
 //
 // After a conflict or an election, Write rolls back and calls write again, for up to two minutes
 // within ctx. So write must have no effect outside the transaction, and must return the driver's
@@ -67,7 +69,8 @@ func Write(ctx context.Context, db *mongo.Database, resource string, token lock.
 	defer cancel()
 	w := &writer{session: session, resource: resource}
 	defer w.close(ctx)
-	return w.run(ctx, lasting, func(ctx context.Context) error {
+	first := claim{db: db, resource: resource, token: token}
+	return w.run(ctx, lasting, first.queueKey(), func(ctx context.Context) error {
 		if err := Check(ctx, db, resource, token); err != nil {
 			return err
 		}
@@ -111,6 +114,7 @@ func Check(ctx context.Context, db *mongo.Database, resource string, token lock.
 	}
 	highest, err := c.raise(ctx)
 	if hasCode(err, codeWriteConflict) {
+		c.conflicted = true
 		if failure := c.endEarlier(ctx); failure != nil && ctx.Err() == nil {
 			err = fmt.Errorf("%w; ending earlier holders' transactions failed: %v", err, failure)
 		}
@@ -140,6 +144,8 @@ type claim struct {
 	resource string
 	token    lock.Token
 
+	registered time.Time
+	conflicted bool // in the current attempt
 	sawEarlier bool // there were registrations with lower tokens
 }
 

@@ -124,6 +124,13 @@ func TestWrite_ReplicaSet_Extra(t *testing.T) {
 		{"first use by many", firstUse},
 		{"paused holder is ended", pausedHolder},
 		{"busy holder is overtaken", busyHolder},
+		{"writers of one holder do not retry", manyWriters},
+		{"successor skips the queue", queuedWriters},
+		{"busy holder yields", yieldingHolder},
+		{"hung function is outlived", hungFunction},
+		{"opposite orders commit", oppositeOrders},
+		{"blocked Write lets others pass", blockedWrite},
+		{"last item is sold once", lastItem},
 		{"equal token and other user wait", waiters},
 		{"late kill spares pooled sessions", lateKill},
 		{"client settings are ignored", clientSettings},
@@ -145,7 +152,7 @@ func TestWrite_ReplicaSet_Extra(t *testing.T) {
 
 func TestWrite_Mongos_Extra(t *testing.T) {
 	s := connect(t, testserver.NeedMongos(t))
-	for _, test := range []func(*testing.T, *shop){firstUse, pausedHolder} {
+	for _, test := range []func(*testing.T, *shop){firstUse, pausedHolder, manyWriters, lastItem} {
 		s.reset(t)
 		test(t, s)
 	}

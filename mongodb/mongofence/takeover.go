@@ -3,6 +3,7 @@ package mongofence
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -46,10 +47,11 @@ func withoutSession(ctx context.Context) context.Context { return mongo.NewSessi
 // insert also creates the collection, which within a transaction would block other resources.
 func (w *writer) register(ctx context.Context, c *claim) (*claim, error) {
 	for _, old := range w.claims {
-		if old.db.Name() == c.db.Name() && old.resource == c.resource && old.token == c.token {
+		if old.queueKey() == c.queueKey() {
 			return old, nil
 		}
 	}
+	c.registered = time.Now()
 	w.claims = append(w.claims, c)
 	// An election that undoes the insert also ends the transaction.
 	_, err := c.collection(writeconcern.W1()).InsertOne(withoutSession(ctx), bson.M{"_id": c.registration(c.token, w.session.ID())})
@@ -76,6 +78,26 @@ func (c *claim) endEarlier(ctx context.Context) error {
 		return fmt.Errorf("list sessions: %w", err)
 	}
 	return c.db.Client().Database("admin").RunCommand(ctx, bson.Raw(command)).Err()
+}
+
+// yieldIfMarked finds out whether a later holder is the reason why an attempt failed.
+func (w *writer) yieldIfMarked(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(withoutSession(ctx), turnTimeout)
+	defer cancel()
+	for _, c := range w.claims {
+		marked, err := c.collection(majority).CountDocuments(ctx, bson.M{"_id": c.registration(c.token, w.session.ID()), "ended": true})
+		if err == nil && marked > 0 {
+			w.yield()
+			return
+		}
+	}
+}
+
+// yield pauses the queues of all of w's resources: the Writes in each may check the marked one.
+func (w *writer) yield() {
+	for _, c := range w.claims {
+		requestYield(c.queueKey(), c.registered)
+	}
 }
 
 // close deletes the registrations and gives up the session. It waits for that only within ctx.
@@ -110,6 +132,9 @@ func (w *writer) unregister(ctx context.Context) (safe bool) {
 		}
 		err := c.collection(majority).FindOneAndDelete(ctx, bson.M{"_id": c.registration(c.token, w.session.ID())}).Decode(&deleted)
 		safe = safe && err == nil && !deleted.Ended
+		if deleted.Ended {
+			w.yield()
+		}
 		if w.committed && c.sawEarlier { // they are stale now, and their processes may be dead
 			_, _ = c.collection(writeconcern.W1()).DeleteMany(ctx, bson.M{"_id": c.earlier()})
 		}

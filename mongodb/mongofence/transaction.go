@@ -46,13 +46,20 @@ type writer struct {
 type writerKey struct{}
 
 // run repeats the transaction until it commits or fails for good. lasting outlasts ctx.
-func (w *writer) run(ctx, lasting context.Context, body func(context.Context) error) error {
+// It queues for key at first, and later for the resource of its last conflict.
+func (w *writer) run(ctx, lasting context.Context, key queueKey, body func(context.Context) error) error {
+	if err := ctx.Err(); err != nil {
+		return explain(w.resource, err)
+	}
 	retrying, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
 	aborts := 0
 	pause := backoff.Exponential{Min: minPause, Max: maxPause}
-	for {
-		err := w.attempt(ctx, lasting, body)
+	var turn turn
+	defer turn.release()
+	err := fmt.Errorf("fence %q: waiting for other writes with this token", w.resource)
+	for turn.take(retrying, key) {
+		err = w.attempt(ctx, lasting, body)
 		w.committed = err == nil
 		if errors.Is(err, fence.ErrUnconfirmed) || !hasLabel(err, labelTransient) && !hasCode(err, codeInterrupted) {
 			return err
@@ -63,16 +70,39 @@ func (w *writer) run(ctx, lasting context.Context, body func(context.Context) er
 		if aborts == maxAborts {
 			return fmt.Errorf("fence %q: the server aborted the transaction %d times; the function must return the error of every operation: %w", w.resource, aborts, err)
 		}
+		// The turn is kept only after a conflict that the rest of the queue would have too.
+		switch c := w.conflict(); {
+		case c == nil:
+			w.yieldIfMarked(retrying)
+			turn.release()
+		case c.queueKey() != key:
+			key = c.queueKey()
+			turn.release()
+		}
 		if !backoff.Sleep(retrying, backoff.Jitter(pause.NextLimit())) {
-			return fmt.Errorf("%w: %w", retrying.Err(), err)
+			break
 		}
 	}
+	return fmt.Errorf("%w: %w", retrying.Err(), err)
+}
+
+// conflict returns the claim whose Check conflicted in the last attempt, or nil.
+func (w *writer) conflict() *claim {
+	for _, c := range w.claims {
+		if c.conflicted {
+			return c
+		}
+	}
+	return nil
 }
 
 // attempt runs one transaction.
 //
 //go:noinline
 func (w *writer) attempt(ctx, lasting context.Context, body func(context.Context) error) error {
+	for _, c := range w.claims {
+		c.conflicted = false
+	}
 	settings := options.Transaction().SetReadPreference(readpref.Primary()).SetReadConcern(readconcern.Snapshot()).SetWriteConcern(majority)
 	if err := w.session.StartTransaction(settings); err != nil {
 		return explain(w.resource, err)
