@@ -64,6 +64,7 @@ func manyWriters(t *testing.T, s *shop) {
 
 func queuedWriters(t *testing.T, s *shop) {
 	resume := s.pause(t, 5)
+	// One of these may get in between the kill and the successor, so they sell nothing.
 	wait := s.start(t, 32, "a", func(context.Context) error { return fence.ErrStale })
 	s.awaitQueue(t, "a", 32)
 	wantError(t, Raise(within(t, 2*turnTimeout), s.Database, "a", 5), context.DeadlineExceeded, "waiting for other writes")

@@ -92,6 +92,9 @@ func Raise(ctx context.Context, db *mongo.Database, resource string, token lock.
 // Use Check for further resources within [Write], or in [mongo.Session.WithTransaction]. Give
 // your own transaction the majority write concern. The next holder cannot end it, so if your
 // process stops, it blocks the resource for the server's transactionLifetimeLimitSeconds.
+//
+// On a sharded cluster, also give it the snapshot read concern. With any other, a read before
+// Check can miss an earlier holder's write on another shard, and Check cannot detect that.
 func Check(ctx context.Context, db *mongo.Database, resource string, token lock.Token) error {
 	if err := fence.Presentable(resource, token); err != nil {
 		return err
