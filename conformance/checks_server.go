@@ -68,21 +68,32 @@ func pausedServer(ctx context.Context, t *T) error {
 }
 
 func shortPause(ctx context.Context, t *T) error {
-	c, name := t.open(), t.name()
 	ttl := t.ttl(3 * time.Second)
-	h := c.take(name, lock.TTL(ttl))
+	hung, err := pauseUnderLock(t, ttl)
+	if err != nil && hung >= ttl/2 { // Pause and Resume took so long, as with containers, that the rule did not apply
+		_, err = pauseUnderLock(t, t.ttl(24*time.Second))
+	}
+	return err
+}
+
+// pauseUnderLock returns an error if a lock is lost, and the longest that the server can have hung.
+func pauseUnderLock(t *T, ttl time.Duration) (hung time.Duration, err error) {
+	c := t.open()
+	h := c.take(t.name(), lock.TTL(ttl))
 	for range t.count(1, 10) {
+		start := time.Now()
 		t.must(t.runner.server.Pause())
 		t.note("the end of a short pause of the server")
 		time.Sleep(ttl * 3 / 8) // not t.pause: the server must go on in any case
 		t.must(t.runner.server.Resume())
+		hung = time.Since(start).Round(time.Millisecond)
 		t.pause(ttl / 4)
 		if err := h.Err(); err != nil {
-			return fmt.Errorf("the lock was lost while the server hung for %v with a TTL of %v: %w", ttl*3/8, ttl, markTimeout(err))
+			return hung, fmt.Errorf("the lock was lost while the server hung for up to %v with a TTL of %v: %w", hung, ttl, markTimeout(err))
 		}
 	}
 	c.free(h)
-	return nil
+	return hung, nil
 }
 
 // lateReleases finds stores whose locks belong to a connection, and that check who has
