@@ -11,6 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/etcd/internal/transport"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -101,7 +103,7 @@ func TestHandleAcquire_Phases(t *testing.T) {
 			answer.Responses = append(answer.Responses, &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: read}})
 		}
 		c := &driver.Claim{Queue: test.queue}
-		again := cs.handleAcquire(t.Context(), new(store), c, result{parts: []*pb.TxnResponse{answer}}, 0)
+		again := cs.handleAcquire(t.Context(), &store{client: &transport.Client{Pin: new(clusterpin.Pin)}}, c, result{parts: []*pb.TxnResponse{answer}}, 0)
 		if cs.phase != test.to || again != test.again || c.State != test.state || (cs.rev != 0) != (cs.phase >= claimQueued) {
 			t.Errorf("%s: phase %d, revision %d, again %t, state %d; want %+v", name, cs.phase, cs.rev, again, c.State, test)
 		}

@@ -174,6 +174,9 @@ func (cs *claimState) handleError(c *driver.Claim, err error) {
 // forget drops the state of claims that have nothing at the servers, now or later.
 func (st *store) forget(claims []*driver.Claim) {
 	for _, c := range claims {
+		if c.Op == driver.Free || c.State == driver.Gone {
+			st.client.Pin.Release(c.Data)
+		}
 		if cs, ok := c.Data.(*claimState); ok && (c.State == driver.Gone || c.State == driver.Held && c.Op == driver.Take) {
 			if cs.reuse == keyReusable {
 				cs.reuse = keyRecycled

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
@@ -29,7 +30,7 @@ func (st *store) queueOf(name string) string {
 
 func queueEnd(queue string) string { return queue[:len(queue)-1] + "\x7f" }
 
-func (st *store) epochKey(l clientv3.LeaseID) string { return st.prefix + "~" + hex(l) }
+func (st *store) epochKey(l clientv3.LeaseID) string { return transport.EpochKey(st.prefix, l) }
 
 func (st *store) successKey(name string) string {
 	return st.prefix + "~success/" + keyescape.Encode(name, keyescape.Marks)

@@ -104,7 +104,7 @@ func (st *store) pool(limit int) *leases {
 // newLease grants the lease for a TTL.
 func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*lease, error) {
 	if p == st.lockLeases {
-		if err := st.client.PinFor(ctx, ttl); err != nil {
+		if err := st.client.EnsureMarker(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -119,7 +119,8 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 	// A late copy of the request can grant the lease again after it has ended, but without
 	// its epoch key. So the lease needs an epoch key from the start: other late requests then fail.
 	if l.made.InFlight() {
-		if err := st.bumpEpoch(ctx, l); err != nil {
+		err := st.bumpEpoch(ctx, l)
+		if err != nil && (p == st.lockLeases || !errors.Is(err, rpctypes.ErrPermissionDenied)) { // Open needs no write access
 			st.revoke(l)
 			return nil, transport.ClassifyError(err)
 		}
@@ -144,7 +145,7 @@ func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 			return nil, transport.ClassifyError(err)
 		}
 		if attempt%2 == 1 { // shifts the round robin, which could give each grant to the same server
-			_ = st.client.Revoke(ctx, l.id)
+			st.client.Revoke(ctx, l.id)
 		}
 	}
 	return nil, errUnsettled
@@ -210,15 +211,16 @@ func (st *store) revoke(l *lease) {
 		st.revoke(r)
 	}
 	l.end()
-	st.revokeID(l.id)
+	st.ending.Go(func() {
+		if l.pool == st.lockLeases { // if the marker was deleted, l may be the last proof of our cluster
+			_ = st.client.Repin(st.open)
+		}
+		st.client.Revoke(st.life, l.id)
+	})
 }
 
 func (st *store) revokeID(id clientv3.LeaseID) {
-	st.ending.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), max(2*time.Second, 3*st.client.ExpectedLatency()))
-		defer cancel()
-		_ = st.client.Revoke(ctx, id)
-	})
+	st.ending.Go(func() { st.client.Revoke(st.life, id) })
 }
 
 // lose marks the lease as ended, so that no new claim uses it.

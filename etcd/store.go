@@ -30,10 +30,12 @@ type store struct {
 	uncontended   atomic.Int64 // how many locks were free since a claim last had a place in a queue
 	keys          keyCache
 
-	life   context.Context // ends with the store
-	end    context.CancelFunc
-	ending taskgroup.Group // revocations, for which Close waits first
-	bg     taskgroup.Group
+	open       context.Context // ends when Close begins
+	beginClose context.CancelFunc
+	life       context.Context // ends with the store
+	end        context.CancelFunc
+	ending     taskgroup.Group // revocations, for which Close waits first
+	bg         taskgroup.Group
 }
 
 // maxBatch is how many claims share a transaction. It may have 128 operations, and each claim
@@ -65,6 +67,7 @@ func storeOnClient(ctx context.Context, client *clientv3.Client, o Options) (*st
 func newStore(client *transport.Client, o Options) *store {
 	st := &store{client: client, minTTL: waitTTL, prefix: o.keyPrefix()}
 	st.lockLeases, st.waitLeases = st.pool(maxTTLs), st.pool(1)
+	st.open, st.beginClose = context.WithCancel(context.Background())
 	st.life, st.end = context.WithCancel(context.Background())
 	return st
 }
@@ -176,6 +179,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 // Close revokes the leases, and closes the connections of a URL. If a lock was not
 // freed because its work may still run, its lease is left to expire.
 func (st *store) Close() error {
+	st.beginClose()
 	st.lockLeases.Close()
 	st.waitLeases.Close()
 	st.ending.Close()

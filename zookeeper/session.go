@@ -41,6 +41,7 @@ func (s *session) ended() error { return fmt.Errorf("%w: %w", driver.ErrSessionE
 func (s *session) age() time.Duration { return driver.Now().Sub(s.ConfirmedAt()) }
 
 func (s *session) addLock(p *claimState) {
+	s.st.client.Pin().Hold(p, s.ttl, p.lost)
 	s.mu.Lock()
 	s.locks[p] = driver.Instant{}
 	failed := s.failed
@@ -58,6 +59,7 @@ func (s *session) holds() bool {
 }
 
 func (s *session) removeLock(p *claimState) {
+	s.st.client.Pin().Release(p)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.locks, p)
@@ -117,7 +119,6 @@ func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration)
 		st.end(s)
 		return nil, fmt.Errorf("%w: the servers granted a session timeout of %v for TTL %v: the TTL must be between their minSessionTimeout and maxSessionTimeout", driver.ErrUnsupported, s.ttl, ttl)
 	}
-	st.client.UseTimeout(ttl)
 	if st.client.LacksPrefix() && !st.readOnly {
 		_ = s.makePrefix(ctx) // a request that needs the prefix tries again
 	}
@@ -136,6 +137,9 @@ func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error
 	connectedAt, err := s.AwaitConnected(ctx)
 	if err == nil && (connectedAt.Sub(s.ConfirmedAt()) > 0 || !idle && s.age() >= s.ttl*2/3) {
 		err = s.barrier(ctx) // proves that the session existed when the connection or a stall began
+		if err == nil && idle {
+			st.client.Repin(ctx)
+		}
 	}
 	if s.Err() != nil {
 		return false, nil

@@ -156,7 +156,7 @@ func (c *connector) failureLocked(policy waitPolicy) error {
 		if IsPermanent(r.err) {
 			return fmt.Errorf("%w: %s: %v", driver.ErrUnavailable, r.endpoint, r.err)
 		} else if isRejection(r.err) {
-			return fmt.Errorf("%s: %w", r.endpoint, r.err)
+			return fmt.Errorf("%s: %w", r.endpoint, c.pin.Explain(r.err))
 		}
 	}
 	if policy == waitForReady {

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 )
 
 type findings []checkup.Finding
@@ -49,7 +49,7 @@ func (c *Client) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	var f findings
 	if c.connector != nil {
 		c.connector.checkClusters(ctx, &f)
-		if c.pin.ID() == "" && len(f) > 0 {
+		if c.Pin.ID() == "" && len(f) > 0 {
 			return f, nil
 		}
 	}
@@ -71,7 +71,7 @@ func (c *Client) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 func (c *connector) checkClusters(ctx context.Context, f *findings) {
 	ctx, cancel := context.WithTimeout(ctx, slowLogin+time.Second)
 	defer cancel()
-	for i, v := range c.survey(ctx, surveyAll) {
+	for i, v := range c.survey(ctx, clusterpin.All) {
 		if endpoint := c.routes[i].endpoint; v.mixed || v.id != "" && v.id != c.pin.ID() {
 			f.foreign(endpoint)
 		} else if v.denied {
@@ -142,7 +142,7 @@ func (c *Client) status(ctx context.Context, endpoint string) (*clientv3.StatusR
 	if err != nil {
 		return nil, err
 	}
-	res, err := pb.NewMaintenanceClient(s.ClientConn).Status(withToken(ctx, cmp.Or(s.token, c.connector.logins.current())), new(pb.StatusRequest))
+	res, err := pb.NewMaintenanceClient(s.ClientConn).Status(withToken(ctx, s.token), new(pb.StatusRequest))
 	return (*clientv3.StatusResponse)(res), clientv3.ContextError(ctx, err)
 }
 

@@ -32,11 +32,11 @@ import (
 
 // Client sends requests to the pinned cluster. It is safe for concurrent use.
 type Client struct {
+	Pin         *clusterpin.Pin // of connector or guard; the caller tells it of held locks
 	client      *clientv3.Client
-	leaseClient pb.LeaseClient  // for calls that client does not offer; nil for an in-process client
-	connector   *connector      // nil for a user's client
-	guard       *guard          // nil unless it is a user's client
-	pin         *clusterpin.Pin // of connector or guard
+	leaseClient pb.LeaseClient // for calls that client does not offer; nil for an in-process client
+	connector   *connector     // nil for a user's client
+	guard       *guard         // nil unless it is a user's client
 	prefix      string
 
 	term       atomic.Uint64
@@ -53,27 +53,27 @@ type Client struct {
 // Dial connects to the cluster of most endpoints. Of config it uses the endpoints, TLS and the
 // login. It writes the marker key under prefix, unless ctx is from [checkup.ReadOnly].
 func Dial(ctx context.Context, config clientv3.Config, prefix string) (*Client, error) {
-	connector := newConnector(config, markerKey(prefix))
+	connector := newConnector(config, prefix)
 	connector.readOnly = checkup.IsReadOnly(ctx)
-	var client *clientv3.Client
-	err := connector.open(ctx)
-	if err == nil {
-		client, err = connector.newClient()
-	}
+	client, err := connector.newClient()
 	if err != nil {
 		connector.close()
 		return nil, ClassifyError(err)
 	}
 	c := newClient(client, prefix)
-	c.connector, c.pin = connector, &connector.pin
+	c.connector, c.Pin, connector.repin = connector, &connector.pin, c.Repin
+	if err := connector.open(ctx); err != nil {
+		_ = c.Close()
+		return nil, ClassifyError(err)
+	}
 	return c, nil
 }
 
 // Wrap is like [Dial] for a user's client, which it never closes.
 func Wrap(ctx context.Context, client *clientv3.Client, prefix string) (*Client, error) {
 	c := newClient(client, prefix)
-	c.guard = &guard{client: client, markerKey: markerKey(prefix)}
-	c.pin = &c.guard.pin
+	c.guard = &guard{client: client, prefix: prefix}
+	c.Pin = &c.guard.pin
 	err := c.ping(ctx)
 	if err == nil {
 		err = c.chooseCluster(ctx)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -21,14 +22,16 @@ import (
 // connector keeps a connection to each endpoint of a URL, and uses it only once its server has
 // shown that it belongs to the pinned cluster. gRPC's own balancer would use any that accepts.
 type connector struct {
-	config    clientv3.Config
-	markerKey string
-	readOnly  bool
-	direct    bool // no HTTP proxy is configured, which only gRPC's own dialer would use
-	dialer    *dialer.Dialer
-	pin       clusterpin.Pin
-	logins    logins
-	answers   atomic.Uint64 // how many requests have succeeded
+	config   clientv3.Config
+	prefix   string
+	repin    func(context.Context) error // see Client.Repin
+	readOnly bool
+	direct   bool // no HTTP proxy is configured, which only gRPC's own dialer would use
+	dialer   *dialer.Dialer
+	pin      clusterpin.Pin
+	revision atomic.Int64 // of the last transaction
+	logins   logins
+	answers  atomic.Uint64 // how many requests have succeeded
 
 	life context.Context
 	end  context.CancelFunc
@@ -49,9 +52,9 @@ type route struct {
 	err      error       // of the last attempt to connect
 }
 
-func newConnector(config clientv3.Config, markerKey string) *connector {
+func newConnector(config clientv3.Config, prefix string) *connector {
 	c := &connector{
-		config: config, markerKey: markerKey, direct: !slices.ContainsFunc(config.Endpoints, hasHTTPProxy),
+		config: config, prefix: prefix, direct: !slices.ContainsFunc(config.Endpoints, hasHTTPProxy),
 		logins:  logins{user: config.Username, password: config.Password, anyServer: make(chan struct{}, 1)},
 		changed: make(chan struct{}), replaced: make(chan struct{}),
 	}
@@ -90,17 +93,16 @@ func (c *connector) maintain(r *route) {
 		if err == nil {
 			continue
 		}
-		foreign := errors.Is(err, clusterpin.ErrForeign)
-		if c.recordFailure(r, err) || foreign && c.pin.Overdue() {
+		if c.recordFailure(r, err) {
 			c.reconsider()
 		}
 		// Longer pauses would use up a short TTL, but a server that answers may check a password
 		// each time.
 		pause.Max = 250 * time.Millisecond
-		if foreign || IsRefused(err) {
+		if errors.Is(err, clusterpin.ErrForeign) || IsRefused(err) {
 			pause.Max = refusalPause
 		}
-		backoff.Sleep(c.life, pause.Next())
+		backoff.Sleep(c.life, min(pause.Next(), cmp.Or(c.pin.Left(), refusalPause)))
 	}
 }
 
@@ -110,7 +112,7 @@ func (c *connector) connOf(r *route) (conn *serverConn, changed <-chan struct{})
 	return r.conn, c.changed
 }
 
-// recordFailure reports whether every endpoint has now failed for a reason that will last.
+// recordFailure reports whether every endpoint now leads to a server that cannot be used.
 func (c *connector) recordFailure(r *route, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,9 +123,8 @@ func (c *connector) recordFailure(r *route, err error) bool {
 	c.routesChangedLocked()
 	if !c.allRefuseLocked() {
 		c.verdict = nil
-		return false
 	}
-	return true
+	return !slices.ContainsFunc(c.routes, func(r *route) bool { return !isRejection(r.err) })
 }
 
 // allRefuseLocked reports whether the last error of every route is permanent.
@@ -134,7 +135,7 @@ func (c *connector) allRefuseLocked() bool {
 // routesChangedLocked tells the waiters and the pin.
 func (c *connector) routesChangedLocked() {
 	notify(&c.changed)
-	if slices.ContainsFunc(c.routes, isConnected) {
+	if slices.ContainsFunc(c.routes, func(r *route) bool { return r.conn != nil }) {
 		_ = c.pin.Check(c.pin.ID()) // ends a Miss
 	} else {
 		c.pin.Miss()
@@ -187,7 +188,7 @@ func (c *connector) install(r *route, old, s *serverConn) {
 		r.conn.retire()
 		notify(&c.replaced)
 	}
-	c.logins.use(s.token)
+	c.logins.use(s)
 	inUse, retire := context.WithCancel(c.life)
 	s.retire = retire
 	r.conn, r.err, c.verdict = s, nil, nil
@@ -211,14 +212,6 @@ func (c *connector) drop(s *serverConn) {
 			c.routesChangedLocked()
 		}
 	}
-}
-
-func isConnected(r *route) bool { return r.conn != nil }
-
-func (c *connector) connected() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.routes, isConnected)
 }
 
 // replaceAll replaces each connection as soon as a new one, to the endpoint's next address, works.

@@ -27,7 +27,8 @@ const dialTimeout = 5 * time.Second
 type serverConn struct {
 	*grpc.ClientConn
 	addr     string
-	token    string                   // of a login that the server needed; empty if it took the current one
+	token    string                   // that the server accepts; empty if it has no authentication
+	offered  string                   // the token that was current before
 	socket   atomic.Pointer[net.Conn] // nil unless the server has accepted the connection
 	answered atomic.Uint64            // connector.answers at its last answer
 	keep     func() bool              // lets it outlive the ctx of dial; false if that has ended

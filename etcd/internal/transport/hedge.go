@@ -39,9 +39,6 @@ func (r *Request) InFlight() bool { return r.open.Load() > 0 }
 // once the call has returned and InFlight has been false, so ask in that order.
 func (r *Request) Unread() bool { return r.unread.Load() > 0 }
 
-// ExpectedLatency returns the time within which an answer usually comes.
-func (c *Client) ExpectedLatency() time.Duration { return c.latency.expected() }
-
 // hedge sends a request, and another copy of it whenever the answer is late: a frozen
 // server keeps its connection open but does not answer. The client sends each copy to the
 // next server. The first answer counts. The other copies are not cancelled, so that their

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"strconv"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -24,6 +23,11 @@ import (
 
 func markerKey(prefix string) string { return prefix + "~cluster" }
 
+// EpochKey returns a lease's own key. Writing it does no harm to the other keys under the lease.
+func EpochKey(prefix string, id clientv3.LeaseID) string {
+	return prefix + "~" + strconv.FormatInt(int64(id), 16)
+}
+
 func identityOf(header *pb.ResponseHeader, marker []*mvccpb.KeyValue) string {
 	id := strconv.FormatUint(header.GetClusterId(), 16)
 	if len(marker) > 0 {
@@ -39,42 +43,70 @@ func withoutMarker(identity string) string {
 	return id
 }
 
-// createMarker writes the marker if there is none, and returns the cluster's identity.
-func createMarker(ctx context.Context, kv clientv3.KV, key string) (string, error) {
-	res, err := kv.Txn(clientv3.WithRequireLeader(ctx)).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
-		Then(clientv3.OpPut(key, rand.Text()), clientv3.OpGet(key)).Else(clientv3.OpGet(key)).Commit()
+// hasMarker is the condition that a cluster has the marker of identity, or none if that has none.
+func hasMarker(prefix, identity string) clientv3.Cmp {
+	if _, marker, ok := strings.Cut(identity, "/"); ok {
+		return clientv3.Compare(clientv3.Value(markerKey(prefix)), "=", marker)
+	}
+	return clientv3.Compare(clientv3.CreateRevision(markerKey(prefix)), "=", 0)
+}
+
+// createMarker writes the marker if there is none, and returns the cluster's identity. If one of
+// ops fails, nothing is written.
+func createMarker(ctx context.Context, kv clientv3.KV, prefix string, ops ...clientv3.Op) (string, error) {
+	ops = append(ops, clientv3.OpGet(markerKey(prefix)))
+	res, err := kv.Txn(clientv3.WithRequireLeader(ctx)).If(hasMarker(prefix, "")).
+		Then(append([]clientv3.Op{clientv3.OpPut(markerKey(prefix), rand.Text())}, ops...)...).Else(ops...).Commit()
 	if err != nil {
 		return "", err
 	}
 	return identityOf(res.Header, res.Responses[len(res.Responses)-1].GetResponseRange().GetKvs()), nil
 }
 
-// PinFor prepares for a lease of ttl on which somebody will rely. The cluster gets its marker, and
-// must from now on be unreachable for at least ttl before another one can take its place.
-func (c *Client) PinFor(ctx context.Context, ttl time.Duration) error {
-	c.pin.UseTTL(ttl)
-	return c.ensureMarker(ctx)
+// identifyByLease returns the identity of a server that has one of our leases, or else "". Only a
+// write can test a lease in the same request, and so at the same server, that reads the marker.
+func identifyByLease(ctx context.Context, kv clientv3.KV, prefix string, pin *clusterpin.Pin) (string, error) {
+	for _, id := range pin.Leases() {
+		put := clientv3.OpPut(EpochKey(prefix, clientv3.LeaseID(id)), "", clientv3.WithLease(clientv3.LeaseID(id)))
+		if identity, err := createMarker(ctx, kv, prefix, put); !IsRefused(err) {
+			return identity, err
+		}
+	}
+	return "", nil
 }
 
-// ensureMarker writes a marker that Open could not write, or that was deleted.
-func (c *Client) ensureMarker(ctx context.Context) error {
-	pinned := c.pin.ID()
-	if isMarked(pinned) {
+// EnsureMarker writes a marker that Open could not write, or that is known to be deleted.
+func (c *Client) EnsureMarker(ctx context.Context) error {
+	pinned := c.Pin.ID()
+	if isMarked(pinned) || c.connector != nil && c.connector.readOnly {
 		return nil
 	}
 	id, err := hedge(ctx, c, new(Request), func(ctx context.Context) (string, error) {
-		id, err := createMarker(ctx, c.client, markerKey(c.prefix))
+		id, err := createMarker(ctx, c.client, c.prefix)
 		if err == nil && withoutMarker(id) != pinned {
 			err = clusterpin.ErrForeign
 		}
 		return id, err
 	})
 	if err == nil {
-		c.pin.Set(id)
+		c.Pin.Update(pinned, id)
 	} else if !IsRefused(err) { // otherwise the next write is refused too
 		return ClassifyError(err)
 	}
 	return nil
+}
+
+// Repin pins the marker that our cluster has now.
+func (c *Client) Repin(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, max(maxSilence, 3*c.latency.expected()))
+	defer cancel()
+	pinned := c.Pin.ID()
+	res, err := c.Get(ctx, markerKey(c.prefix))
+	if err != nil {
+		return err
+	}
+	c.Pin.Update(pinned, identityOf(res.Header, res.Kvs))
+	return c.EnsureMarker(ctx)
 }
 
 func (s *serverConn) kv() clientv3.KV {
@@ -96,19 +128,19 @@ func (s *serverConn) clusterID(ctx context.Context) (string, error) {
 func (c *connector) identify(ctx context.Context, s *serverConn) (string, error) {
 	var res *clientv3.GetResponse
 	err := c.logins.tryTokens(ctx, s, func(ctx context.Context) (err error) {
-		res, err = s.kv().Get(ctx, c.markerKey, clientv3.WithSerializable())
+		res, err = s.kv().Get(ctx, markerKey(c.prefix), clientv3.WithSerializable())
 		return err
 	})
 	if err == nil && len(res.Kvs) == 0 && !c.readOnly { // this member may lag
-		ctx, cancel := context.WithTimeout(withToken(ctx, cmp.Or(s.token, c.logins.current())), RequestTimeout)
+		ctx, cancel := context.WithTimeout(withToken(ctx, s.token), RequestTimeout)
 		defer cancel()
-		res, err = s.kv().Get(clientv3.WithRequireLeader(ctx), c.markerKey)
+		res, err = s.kv().Get(clientv3.WithRequireLeader(ctx), markerKey(c.prefix))
 	}
 	switch {
 	case errors.Is(err, rpctypes.ErrPermissionDenied) && c.readOnly && !isMarked(c.pin.ID()): // Checkup reports it
 		return s.clusterID(ctx)
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return "", cannotRead(strings.TrimSuffix(c.markerKey, markerKey("")), err)
+		return "", cannotRead(c.prefix, err)
 	case err != nil:
 		return "", err
 	case res.Header.GetRaftTerm() == 0 && len(res.Kvs) == 0 && !c.readOnly: // an emulation could not write the marker
@@ -117,37 +149,39 @@ func (c *connector) identify(ctx context.Context, s *serverConn) (string, error)
 	return identityOf(res.Header, res.Kvs), nil
 }
 
-// verify checks that the server of a new connection belongs to the pinned cluster.
-func (c *connector) verify(ctx context.Context, s *serverConn) error {
-	pinned := c.pin.ID()
-	if c.logins.user != "" { // a cluster with another ID gets neither token nor password
-		switch id, err := s.clusterID(ctx); {
-		case err == nil && id != withoutMarker(pinned):
-			return clusterpin.ErrForeign
-		case err != nil && !IsRefused(err):
-			return err
+// identifyAtOurID is identify, but a cluster with another ID gets neither token nor password.
+func (c *connector) identifyAtOurID(ctx context.Context, s *serverConn) (string, error) {
+	if c.logins.user != "" {
+		if id, err := s.clusterID(ctx); id != withoutMarker(c.pin.ID()) && !IsRefused(err) {
+			return id, err
 		}
 	}
-	id, err := c.identify(ctx, s)
-	if err != nil {
-		return err
-	}
-	if id != pinned && withoutMarker(id) == withoutMarker(pinned) { // the marker may have been written or deleted since
-		if c.connected() {
-			c.rereadMarker(ctx)
-		} else if !isMarked(pinned) {
-			c.pin.Set(id)
-		}
-	}
-	return c.pin.Check(id)
+	return c.identify(ctx, s)
 }
 
-// rereadMarker pins the identity that a verified connection reports.
-func (c *connector) rereadMarker(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
-	defer cancel()
-	var res pb.RangeResponse
-	if c.invoke(ctx, "/etcdserverpb.KV/Range", &pb.RangeRequest{Key: []byte(c.markerKey)}, &res, nil, nil) == nil {
-		c.pin.Set(identityOf(res.Header, res.Kvs))
+// verify checks that the server of a new connection belongs to the pinned cluster.
+func (c *connector) verify(ctx context.Context, s *serverConn) error {
+	pinned, seen := c.pin.ID(), c.revision.Load()
+	id, err := c.identifyAtOurID(ctx, s)
+	switch {
+	case err != nil:
+		return err
+	case id == pinned, withoutMarker(id) != withoutMarker(pinned):
+	case c.pin.Reachable() && c.repin(ctx) == nil: // better than a lease, which a copy of our data has too
+	case !isMarked(pinned) && !c.pin.Reachable():
+		c.pin.Update(pinned, id)
+	default:
+		ctx, cancel := context.WithTimeout(withToken(ctx, s.token), RequestTimeout)
+		defer cancel()
+		res, err := s.kv().Get(clientv3.WithRequireLeader(ctx), markerKey(c.prefix))
+		if err != nil || res.Header.Revision < seen { // a restored snapshot has our leases, but is behind
+			return cmp.Or(err, clusterpin.ErrForeign)
+		}
+		id, err = identifyByLease(ctx, s.kv(), c.prefix, &c.pin)
+		if id == "" {
+			return cmp.Or(err, clusterpin.ErrForeign)
+		}
+		c.pin.Update(pinned, id)
 	}
+	return c.pin.Check(id)
 }

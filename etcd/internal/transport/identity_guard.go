@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,16 +21,16 @@ import (
 // request, so every transaction is conditional on the marker, and a request that another cluster
 // has answered is repeated. A Client with a connector has a nil guard.
 type guard struct {
-	client    *clientv3.Client
-	markerKey string
-	pin       clusterpin.Pin
-	revision  atomic.Int64 // of the pinned cluster's last answer
+	client   *clientv3.Client
+	prefix   string
+	pin      clusterpin.Pin
+	revision atomic.Int64 // of the pinned cluster's last answer
 
-	mu      sync.Mutex
-	foreign map[uint64]string // the identities of the members that have answered since then, by their IDs
-	checked time.Time         // when followMarker last found nothing
-	doubted time.Time         // when an answer last suggested a foreign server
+	disproved atomic.Pointer[time.Time] // when followMarker last found nothing
+	doubted   atomic.Pointer[time.Time] // when an answer last suggested a foreign server
 }
+
+func isRecent(t *time.Time, d time.Duration) bool { return t != nil && time.Since(*t) < d }
 
 // servers returns how many endpoints the requests take turns on without being verified.
 func (g *guard) servers() int {
@@ -50,15 +49,15 @@ func (c *Client) chooseCluster(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		c.pin.Set(id)
+		c.Pin.Set(id)
 		// Servers without a marker may belong to different clusters, so ask again after writing one.
-		if err := c.ensureMarker(ctx); err != nil || c.pin.ID() == id || attempt > 10 {
+		if err := c.EnsureMarker(ctx); err != nil || c.Pin.ID() == id || attempt > 10 {
 			return err
 		}
 	}
 }
 
-// sampleServers reads the marker until most endpoints have shown the same cluster, or for tieWait.
+// sampleServers reads the marker until most endpoints have shown the same cluster, or for clusterpin.TieWait.
 func (c *Client) sampleServers(ctx context.Context) (string, error) {
 	type server struct {
 		member   uint64
@@ -68,7 +67,7 @@ func (c *Client) sampleServers(ctx context.Context) (string, error) {
 	var first time.Time
 	for reads := 1; ; reads++ {
 		res, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
-			return c.client.Get(ctx, g.markerKey)
+			return c.client.Get(ctx, markerKey(g.prefix))
 		})
 		if err != nil {
 			return "", ClassifyError(cannotRead(c.prefix, err))
@@ -81,22 +80,18 @@ func (c *Client) sampleServers(ctx context.Context) (string, error) {
 		}
 		identity := identityOf(res.Header, res.Kvs)
 		seen[server{res.Header.GetMemberId(), identity}] = identity
-		id, majority, err := clusterpin.Choose(g.forEachServer(slices.Collect(maps.Values(seen))))
+		silent := make([]string, max(g.servers()-len(seen), 0))
+		id, majority, err := clusterpin.Choose(slices.AppendSeq(silent, maps.Values(seen)))
 		if id == identity {
 			g.revision.Store(res.Header.GetRevision())
 		}
-		if majority || reads >= g.servers() && (time.Since(first) >= tieWait || len(seen) >= g.servers()) {
+		if majority || reads >= g.servers() && (time.Since(first) >= clusterpin.TieWait || len(seen) >= g.servers()) {
 			return id, err
 		}
 		if reads >= g.servers() { // the other connections may not be ready
-			backoff.Sleep(ctx, min(time.Since(first), tieWait/10))
+			backoff.Sleep(ctx, min(time.Since(first), clusterpin.TieWait/10))
 		}
 	}
-}
-
-// forEachServer adds an empty identity for each endpoint that has not answered.
-func (g *guard) forEachServer(ids []string) []string {
-	return append(ids, make([]string, max(g.servers()-len(ids), 0))...)
 }
 
 // errRepinned means that a transaction did nothing, because it asked for an earlier marker.
@@ -111,28 +106,12 @@ func skipForeign[T any](ctx context.Context, g *guard, send func(context.Context
 			return res, err
 		}
 		if errors.Is(err, clusterpin.ErrForeign) || errors.Is(err, rpctypes.ErrLeaseNotFound) {
-			g.doubt()
+			g.doubted.Store(new(time.Now()))
 		}
 		if again := isRejection(err) && attempt <= 4*(g.servers()-1) || errors.Is(err, errRepinned) && attempt < 10; !again {
 			return res, err
 		}
 	}
-}
-
-func (g *guard) doubt() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.doubted = time.Now()
-}
-
-// inDoubt reports whether one of several endpoints may have led to another cluster lately.
-func (g *guard) inDoubt() bool {
-	if g.servers() == 1 {
-		return false
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return time.Since(g.doubted) < time.Minute
 }
 
 // checkHeader refuses the answer of a cluster with another ID.
@@ -141,7 +120,7 @@ func (g *guard) checkHeader(header *pb.ResponseHeader) error {
 		return nil
 	}
 	if pinned := g.pin.ID(); pinned != "" && identityOf(header, nil) != withoutMarker(pinned) {
-		return clusterpin.ErrForeign
+		return g.pin.Explain(clusterpin.ErrForeign)
 	}
 	return nil
 }
@@ -150,15 +129,16 @@ func (g *guard) checkHeader(header *pb.ResponseHeader) error {
 func (c *Client) commitOnce(ctx context.Context, t Txn) (*clientv3.TxnResponse, error) {
 	g := c.guard
 	if g == nil {
-		return c.client.Txn(ctx).If(t.If...).Then(t.Then...).Else(t.Else...).Commit()
+		res, err := c.client.Txn(ctx).If(t.If...).Then(t.Then...).Else(t.Else...).Commit()
+		if err == nil {
+			c.connector.revision.Store(res.Header.GetRevision())
+		}
+		return res, err
 	}
 	pinned := g.pin.ID()
-	marked := clientv3.Compare(clientv3.CreateRevision(g.markerKey), "=", 0)
-	if _, marker, ok := strings.Cut(pinned, "/"); ok {
-		marked = clientv3.Compare(clientv3.Value(g.markerKey), "=", marker)
-	}
+	marked := hasMarker(g.prefix, pinned)
 	// Nesting the whole transaction would make etcd treat a read as a write.
-	otherwise := append(slices.Clone(t.Else), clientv3.OpGet(g.markerKey))
+	otherwise := append(slices.Clone(t.Else), clientv3.OpGet(markerKey(g.prefix)))
 	for i, op := range t.Else {
 		if !op.IsGet() {
 			otherwise[i] = clientv3.OpTxn([]clientv3.Cmp{marked}, []clientv3.Op{op}, nil)
@@ -174,60 +154,48 @@ func (c *Client) commitOnce(ctx context.Context, t Txn) (*clientv3.TxnResponse, 
 		res.Responses = res.Responses[:last]
 	}
 	if id != pinned {
-		return nil, g.handleOther(ctx, res.Header.GetMemberId(), id)
+		return nil, g.handleOther(ctx, res.Header, pinned, id)
 	}
 	if g.pin.Check(id) == nil {
 		g.revision.Store(res.Header.Revision)
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.foreign = nil
 	}
 	return res, nil
 }
 
-// handleOther returns the error for a transaction that a member with the identity id has answered.
-func (g *guard) handleOther(ctx context.Context, member uint64, id string) error {
-	pinned := g.pin.ID()
-	if id == pinned || withoutMarker(id) == withoutMarker(pinned) && g.followMarker(ctx, pinned) {
+// handleOther returns the error for a transaction that asked for the identity pinned, and met id.
+func (g *guard) handleOther(ctx context.Context, header *pb.ResponseHeader, pinned, id string) error {
+	// A cluster that is behind ours is new or restored. With two endpoints, followMarker would take
+	// each turn of the right one if it did not pause.
+	if withoutMarker(id) == withoutMarker(pinned) && header.GetRevision() >= g.revision.Load() && !isRecent(g.disproved.Load(), time.Second) {
+		if err := g.followMarker(ctx, pinned); err != nil {
+			return err
+		}
+	}
+	if g.pin.ID() != pinned {
 		return errRepinned
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.foreign == nil {
-		g.foreign = make(map[uint64]string)
-	}
-	g.foreign[member] = id
-	g.pin.Miss()
-	if g.pin.Follow(g.forEachServer(slices.Collect(maps.Values(g.foreign)))) {
-		g.foreign = nil
-	}
-	return clusterpin.ErrForeign
+	g.pin.FollowMember(header.GetMemberId(), id, g.servers())
+	return g.pin.Explain(clusterpin.ErrForeign)
 }
 
-// followMarker pins a marker that was written or deleted in the pinned cluster, which it knows by
-// its history. It reports whether there was one.
-func (g *guard) followMarker(ctx context.Context, pinned string) (found bool) {
-	g.mu.Lock()
-	checked := g.checked
-	g.mu.Unlock()
-	if time.Since(checked) < time.Second { // with two endpoints, this request would take each turn of the right one
-		return false
-	}
-	defer func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if !found {
-			g.checked = time.Now()
+// followMarker pins a marker that was written or deleted in the pinned cluster. It knows that cluster
+// by a lease, or else by the marker in its history. An error leaves the question open.
+func (g *guard) followMarker(ctx context.Context, pinned string) error {
+	now, err := identifyByLease(ctx, g.client, g.prefix, &g.pin)
+	if now == "" && err == nil {
+		var res *clientv3.TxnResponse
+		res, err = g.client.Txn(ctx).Then(clientv3.OpGet(markerKey(g.prefix), clientv3.WithRev(g.revision.Load())), clientv3.OpGet(markerKey(g.prefix))).Commit()
+		if err == nil && identityOf(res.Header, res.Responses[0].GetResponseRange().GetKvs()) == pinned {
+			now = identityOf(res.Header, res.Responses[1].GetResponseRange().GetKvs())
 		}
-	}()
-	res, err := g.client.Txn(ctx).Then(clientv3.OpGet(g.markerKey, clientv3.WithRev(g.revision.Load())), clientv3.OpGet(g.markerKey)).Commit()
-	if err != nil {
-		return false
 	}
-	then, now := identityOf(res.Header, res.Responses[0].GetResponseRange().GetKvs()), identityOf(res.Header, res.Responses[1].GetResponseRange().GetKvs())
-	if then != pinned || now == pinned {
-		return false
+	switch {
+	case err != nil && !errors.Is(err, rpctypes.ErrCompacted) && !errors.Is(err, rpctypes.ErrFutureRev):
+		return err
+	case now != pinned && withoutMarker(now) == withoutMarker(pinned):
+		g.pin.Update(pinned, now)
+	default:
+		g.disproved.Store(new(time.Now()))
 	}
-	g.pin.Set(now)
-	return true
+	return nil
 }

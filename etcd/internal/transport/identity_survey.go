@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -27,6 +26,8 @@ type vote struct {
 	mixed     bool        // the servers belong to several clusters
 	unanimous bool        // every server answered with id
 }
+
+func (v vote) Identity() string { return v.id }
 
 func idsOf(votes []vote) []string {
 	ids := make([]string, len(votes))
@@ -67,54 +68,13 @@ func tally(votes []vote) vote {
 	return all
 }
 
-// tieWait is how long Open waits for the other half of the servers once one half agrees.
-const tieWait = time.Second
-
-type surveyKind uint8
-
-const (
-	surveyAtOpen surveyKind = iota // ends as soon as the rest cannot outvote a cluster
-	surveyAll                      // asks only the addresses that DNS confirms now, and waits for all
-)
-
-// collect asks n voters at once.
-func collect(n int, kind surveyKind, ask func(i int) vote) []vote {
-	votes, arrived, done := make([]vote, n), make([]vote, n), make(chan int, n)
-	for i := range n {
-		go func() {
-			arrived[i] = ask(i)
-			done <- i
-		}()
-	}
-	var tie <-chan time.Time
-	counts := make(map[string]int)
-	for range n {
-		select {
-		case i := <-done:
-			votes[i] = arrived[i]
-			id := votes[i].id
-			counts[id]++
-			switch {
-			case kind == surveyAll || id == "":
-			case 2*counts[id] > n:
-				return votes
-			case 2*counts[id] == n:
-				tie = time.After(tieWait)
-			}
-		case <-tie:
-			return votes
-		}
-	}
-	return votes
-}
-
 // survey asks every address of every endpoint for its cluster, and returns a vote for each endpoint.
-func (c *connector) survey(ctx context.Context, kind surveyKind) []vote {
-	lookup := net.DefaultResolver.LookupHost
-	if kind == surveyAtOpen {
+func (c *connector) survey(ctx context.Context, quorum clusterpin.Quorum) []vote {
+	lookup := net.DefaultResolver.LookupHost // only the addresses that DNS confirms now
+	if quorum == clusterpin.Most {
 		lookup = c.dialer.Lookup
 	}
-	return collect(len(c.routes), kind, func(i int) vote {
+	return clusterpin.Poll(len(c.routes), quorum, func(i int) vote {
 		endpoint := c.routes[i].endpoint
 		host, port, err := net.SplitHostPort(endpoint)
 		if err != nil || !c.direct {
@@ -124,10 +84,10 @@ func (c *connector) survey(ctx context.Context, kind surveyKind) []vote {
 		if err != nil {
 			return vote{err: err}
 		}
-		if kind == surveyAtOpen && len(ips) == 1 { // several names may share it, and the dialer must know which one to follow
+		if quorum == clusterpin.Most && len(ips) == 1 { // several names may share it, and the dialer must know which one to follow
 			return c.ask(ctx, endpoint, endpoint)
 		}
-		votes := collect(len(ips), kind, func(i int) vote { return c.ask(ctx, endpoint, net.JoinHostPort(ips[i], port)) })
+		votes := clusterpin.Poll(len(ips), quorum, func(i int) vote { return c.ask(ctx, endpoint, net.JoinHostPort(ips[i], port)) })
 		return tally(inUsedFamilies(ips, votes))
 	})
 }
@@ -153,7 +113,11 @@ func (c *connector) ask(ctx context.Context, endpoint, addr string) vote {
 	if err != nil {
 		return vote{err: err}
 	}
-	id, err := c.identify(ctx, s)
+	identify := c.identify
+	if c.pin.ID() != "" && c.pin.Left() > 0 { // it cannot be followed yet
+		identify = c.identifyAtOurID
+	}
+	id, err := identify(ctx, s)
 	return vote{id: id, err: err, conn: s, reached: s.socket.Load() != nil, denied: IsPermanent(err) || errors.Is(err, errNoRaftTerm), unanimous: err == nil}
 }
 
@@ -200,7 +164,7 @@ func (c *connector) open(ctx context.Context) error {
 func (c *connector) tryOpen(ctx context.Context) vote {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	votes := c.survey(ctx, surveyAtOpen)
+	votes := c.survey(ctx, clusterpin.Most)
 	all := tally(votes)
 	if all.err != nil {
 		return all
@@ -208,33 +172,37 @@ func (c *connector) tryOpen(ctx context.Context) vote {
 	if !isMarked(all.id) && !c.readOnly {
 		ctx, cancel := context.WithTimeout(withToken(ctx, all.conn.token), RequestTimeout)
 		defer cancel()
-		if _, err := createMarker(ctx, all.conn.kv(), c.markerKey); !IsRefused(err) { // Open needs neither space nor write access
+		if _, err := createMarker(ctx, all.conn.kv(), c.prefix); !IsRefused(err) { // Open needs neither space nor write access
 			return vote{err: cmp.Or(err, errMarked)}
 		}
 	}
 	c.pin.Set(all.id)
+	c.installPinned(votes)
+	return all
+}
+
+func (c *connector) installPinned(votes []vote) {
 	for i, v := range votes {
-		if v.id == all.id {
+		if v.id == c.pin.ID() {
 			c.install(c.routes[i], nil, v.conn)
 		}
 	}
-	return all
 }
 
 // reconsider finds out whether the cluster was replaced, or refuses this client at every address.
 func (c *connector) reconsider() {
 	ctx, cancel := context.WithTimeout(c.life, dialer.CallbackTimeout)
 	defer cancel()
-	votes := c.survey(ctx, surveyAll)
+	votes := c.survey(ctx, clusterpin.All)
 	all := tally(votes)
+	if all.unanimous && errors.Is(c.verify(ctx, all.conn), clusterpin.ErrForeign) { // a survey tests no lease
+		c.pin.Follow(idsOf(votes))
+	}
+	c.installPinned(votes)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.verdict = nil
-	switch {
-	case slices.ContainsFunc(c.routes, isConnected):
-	case all.unanimous && c.pin.Follow(idsOf(votes)):
-		c.logins.use(all.conn.token)
-	case IsPermanent(all.err) && c.allRefuseLocked():
+	if IsPermanent(all.err) && c.allRefuseLocked() {
 		c.verdict = all.err
 	}
 }

@@ -109,6 +109,9 @@ func (c *Client) KeepAlive(ctx context.Context, id clientv3.LeaseID, ttl time.Du
 	case time.Duration(ka.ttl)*time.Second < ttl: // etcd's grpc-proxy may answer with what is left, and renew nothing
 		return nil, errNotRenewed
 	}
+	if c.guard == nil { // a waiter's lease may have no key yet
+		c.Pin.AddLease(int64(id), ttl)
+	}
 	c.term.Store(ka.Term)
 	return ka, nil
 }

@@ -67,14 +67,27 @@ func (c *Client) sendGrant(ctx context.Context, id, seconds int64) (*pb.LeaseGra
 
 // InDoubt reports whether a new lease may be from another cluster with the same ID. A write under
 // the lease finds that out.
-func (c *Client) InDoubt() bool { return c.guard.inDoubt() }
+func (c *Client) InDoubt() bool {
+	return c.guard.servers() > 1 && isRecent(c.guard.doubted.Load(), time.Minute)
+}
 
-// Revoke ends a lease, with its keys.
-func (c *Client) Revoke(ctx context.Context, id clientv3.LeaseID) error {
-	_, err := hedge(ctx, c, new(Request), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
+// AddProof makes a lease, which req has granted, a proof of our cluster. With a user's client any
+// cluster may have done that, so a transaction must have seen a key under the lease. Even so it is no
+// proof if a server chose its ID, or if another copy of req may have taken that to another cluster.
+func (c *Client) AddProof(id clientv3.LeaseID, ttl time.Duration, req *Request) {
+	if c.guard == nil || c.guard.servers() > 1 || c.leaseClient != nil && req.Copies() == 1 {
+		c.Pin.AddLease(int64(id), ttl)
+	}
+}
+
+// Revoke tries for a short time to end a lease, with its keys.
+func (c *Client) Revoke(ctx context.Context, id clientv3.LeaseID) {
+	c.Pin.RemoveLease(int64(id))
+	ctx, cancel := context.WithTimeout(ctx, max(2*time.Second, 3*c.latency.expected()))
+	defer cancel()
+	_, _ = hedge(ctx, c, new(Request), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
 		return c.client.Revoke(ctx, id)
 	})
-	return err
 }
 
 // TimeToLive asks how long a lease has left. GrantedTTL is 0 if the servers do not know the lease.

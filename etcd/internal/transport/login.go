@@ -59,11 +59,13 @@ func (l *logins) pending() bool {
 	return l.now != nil
 }
 
-// use makes token the current one, unless it is empty.
-func (l *logins) use(token string) {
+// use makes the token of s the current one, if its server needed another.
+func (l *logins) use(s *serverConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.token = cmp.Or(token, l.token)
+	if s.token != s.offered {
+		l.token = s.token
+	}
 }
 
 // authenticate logs in. It sends no token, since etcd 3.4 refuses a login with an invalid one.
@@ -96,6 +98,7 @@ func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context
 		return err
 	}
 	current := l.current()
+	s.token, s.offered = current, current
 	if current != "" && settles(current, slowLogin) {
 		return err
 	}
@@ -183,8 +186,11 @@ func (l *logins) finish(call *loginCall) {
 	defer close(call.done)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if call.err == nil { // also without a token: etcd 3.4 refuses the old one once authentication is off
+		l.token = call.token
+	}
 	if !errors.Is(rpctypes.Error(call.err), rpctypes.ErrAuthFailed) {
-		l.now, l.token = nil, cmp.Or(call.token, l.token)
+		l.now = nil
 		return
 	}
 	time.AfterFunc(refusalPause, func() {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
-	"time"
 
 	"github.com/go-zookeeper/zk"
 
@@ -77,7 +75,7 @@ func (c *Client) admit(ctx context.Context, server Endpoint, o origin) error {
 		e.pin.Set(o.identity)
 	}
 	if e.pin.Check(o.identity) != nil {
-		return foreignError{o}
+		return e.pin.Explain(foreignError{o})
 	}
 	e.processes.Store(server.Addr, o.process)
 	return nil
@@ -102,9 +100,17 @@ func (c *Client) currentIdentity(ctx context.Context) string {
 // then pass for it.
 func (c *Client) LacksPrefix() bool { return c.ensemble.pin.ID() == noPrefix }
 
-// UseTimeout records the timeout of a session that the caller relies on. A replaced ensemble is
-// followed only after the longest of these.
-func (c *Client) UseTimeout(timeout time.Duration) { c.ensemble.pin.UseTTL(timeout) }
+// Pin returns the pin, which the caller tells of the locks that it holds.
+func (c *Client) Pin() *clusterpin.Pin { return &c.ensemble.pin }
+
+// Repin pins the identity that a working session shows, also if the prefix is gone. Call it before
+// giving up a session that may be the only proof that a restarted server is a member.
+func (c *Client) Repin(ctx context.Context) {
+	pinned := c.ensemble.pin.ID()
+	if id := c.currentIdentity(ctx); id != "" && id != hiddenPrefix {
+		c.ensemble.pin.Update(pinned, id)
+	}
+}
 
 // PinPrefix pins the prefix, which may have been created since the session began.
 func (s *Session) PinPrefix(ctx context.Context) error {
@@ -154,7 +160,7 @@ func (c *Client) followReplacement(round []attempt) bool {
 		return false
 	}
 	ids := c.identities(round)
-	if slices.ContainsFunc(ids, func(id string) bool { return id == "" || id != ids[0] }) || c.dialer.Unconfirmed() != "" {
+	if !e.pin.Replaced(ids) || c.dialer.Unconfirmed() != "" {
 		return false
 	}
 	for s := range e.sessions.Range {
