@@ -22,7 +22,7 @@ const (
 	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect test/urls "
 	// suites have scripts of their own.
 	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
-	notQuick = suites + programs + "test/fence test/sqltable examples/... "
+	notQuick = suites + programs + "test/fence test/identity test/sqltable examples/... "
 )
 
 // Names of tests.
