@@ -94,6 +94,14 @@ func (a *address) passTo(t *testing.T, e *testserver.Etcd) {
 	a.Proxy = p
 }
 
+// returnTo gives the address back to the Lockers' cluster, and waits until they work again.
+func (a *address) returnTo(t *testing.T, e *testserver.Etcd, lockers ...lock.Locker) {
+	a.passTo(t, e)
+	for _, l := range lockers {
+		must(t, acquire(t, l, "returned", lock.MaxWait(20*time.Second)).Release(t.Context()))
+	}
+}
+
 // named gives the address a host name.
 func (a *address) named() (host, endpoint string) {
 	ip, port, _ := net.SplitHostPort(a.Addr())
@@ -390,6 +398,7 @@ func TestTryAcquire_ServerWithoutMarker_NeedsOurIDAndLeaseAndRevision(t *testing
 			if after := statusOf(t, foreign).Header.Revision; after != before {
 				t.Errorf("%d writes to the other cluster", after-before)
 			}
+			a.returnTo(t, ours, lockers...)
 		})
 	}
 }
@@ -422,6 +431,7 @@ func TestTryAcquire_LeaseGrantedByBothClusters_IsNoProof(t *testing.T) {
 	advanceRevision(t, other)
 	a.passTo(t, foreign)
 	neverGranted(t, 3*time.Second, "n", l)
+	a.returnTo(t, ours, l)
 }
 
 func TestNew_ReadOnlyUserAndSlowGrant_Opens(t *testing.T) {
