@@ -103,11 +103,14 @@ func (c *cell) clearAndRestart() {
 }
 
 func clearedWhileIdle(c *cell) {
+	if _, isEtcd := c.ours.(etcdCluster); isEtcd { // it outlasts a slow restart, and is too old after a tenth
+		c.ttl = 100 * time.Second
+	}
 	c.awaitService()
-	idle := time.After(lock.DefaultTTL / 4) // then the next lock gets a new lease
 	c.clearAndRestart()
-	<-idle
-	c.awaitService()
+	const idle = lock.DefaultTTL/3 + 2*time.Second // then the next lock gets a new lease
+	time.Sleep(idle)
+	c.await(timeout-idle, "service", func() error { return c.try("free") })
 }
 
 func clearedWithoutProof(c *cell) {

@@ -44,6 +44,7 @@ type cell struct {
 	prefix        string
 	addresses     []*faultproxy.Proxy
 	locker        lock.Locker
+	ttl           time.Duration // of try, unless it is the default
 }
 
 // runCases runs all cells at once, because they mostly wait.
@@ -143,7 +144,7 @@ func (c *cell) try(name string) error {
 		}
 		return err
 	}
-	h, err := c.locker.TryAcquire(ctx, name)
+	h, err := c.locker.TryAcquire(ctx, name, lock.TTL(cmp.Or(c.ttl, lock.DefaultTTL)))
 	if err == nil {
 		_ = h.Release(ctx)
 	}

@@ -76,8 +76,9 @@ var plan = []stage{
 	{"conformance", gateTier, []step{{in: mainStores, run: "^TestConformance$"}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
-		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/sim", skip: suffixed},
+		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/identity test/sim", skip: suffixed},
 	}},
+	{"identity", gateTier, []step{{in: "test/identity", skip: long}}}, // alone: it starts dozens of servers
 	{"simulators", gateTier, []step{{in: "test/sim", skip: long, mode: noRace}}},
 	{"server-checks", gateOnly, []step{
 		{in: "...", run: "^TestConformance.*" + extra, subtests: serverChecks, extra: true, serial: true},
