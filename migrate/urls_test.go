@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/engine/optional"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
@@ -27,9 +28,12 @@ type server struct {
 	traits     driver.Traits
 	dialErr    error
 	noLabels   bool // in refusals
+	hidesLoss  bool // a holder learns of it only by asking
 	raiseTakes time.Duration
+	recordErr  error
 
 	down                  atomic.Bool
+	delay                 atomic.Int64 // of each request for a lock
 	clients, takes, frees atomic.Int32
 }
 
@@ -64,8 +68,11 @@ func (s *server) Do(ctx context.Context, claims []*driver.Claim) {
 	case driver.Free:
 		s.frees.Add(1)
 	}
-	if s.down.Load() {
+	if delay := time.Duration(s.delay.Load()); s.down.Load() || delay > 0 && !backoff.Sleep(ctx, delay) {
 		return
+	}
+	if s.hidesLoss {
+		claims[0].Lost = func(error) {}
 	}
 	s.Store.Do(ctx, claims)
 	if s.noLabels {
@@ -73,7 +80,17 @@ func (s *server) Do(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
+func (s *server) ReadRecord(ctx context.Context, name string) (int64, error) {
+	if s.recordErr != nil {
+		return 0, s.recordErr
+	}
+	return s.Store.ReadRecord(ctx, name)
+}
+
 func (s *server) RaiseRecord(ctx context.Context, name string, millis int64) error {
+	if s.recordErr != nil {
+		return s.recordErr
+	}
 	time.Sleep(s.raiseTakes)
 	return s.Store.RaiseRecord(ctx, name, millis)
 }
@@ -148,13 +165,17 @@ func (b *logBuffer) option() lock.SetupOption {
 	return lock.Logger(slog.New(slog.NewTextHandler(b, nil)))
 }
 
-func (b *logBuffer) want(t *testing.T, times int, text string) {
-	t.Helper()
+func (b *logBuffer) settled() string {
 	synctest.Wait()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if n := strings.Count(b.text.String(), text); n != times {
-		t.Errorf("%q is logged %d times, want %d:\n%s", text, n, times, &b.text)
+	return b.text.String()
+}
+
+func (b *logBuffer) want(t *testing.T, times int, text string) {
+	t.Helper()
+	if n := strings.Count(b.settled(), text); n != times {
+		t.Errorf("%q is logged %d times, want %d:\n%s", text, n, times, b.settled())
 	}
 }
 

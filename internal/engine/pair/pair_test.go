@@ -68,9 +68,9 @@ func TestCheckURLs_Contradictions_AreRefused(t *testing.T) {
 		{"redis://a", "etcd://b?token_base=8", driver.ErrInvalid},
 		{"redis://a?x=1&y=2", "redis://a?y=2&ttl=5s&x=1", ErrSameStore},
 	} {
-		ttl, err := CheckURLs(parse(t, c.first), parse(t, c.second), base)
-		if !errors.Is(err, c.want) || err == nil && ttl != 5*time.Second {
-			t.Errorf("%s and %s: %v, %v; want %v", c.first, c.second, ttl, err, c.want)
+		ttl, lead, err := CheckURLs(parse(t, c.first), parse(t, c.second), base)
+		if !errors.Is(err, c.want) || err == nil && ttl != 5*time.Second || lead != 0 {
+			t.Errorf("%s and %s: %v, %d, %v; want %v", c.first, c.second, ttl, lead, err, c.want)
 		}
 	}
 }

@@ -35,10 +35,10 @@ var lockParams = map[string]func(*settings.Lock) any{
 }
 
 // CheckURLs refuses URLs and options that contradict each other. It returns the TTL that they
-// set, or 0.
-func CheckURLs[O settings.SetupOption](first, second *URL, opts []O) (ttl time.Duration, err error) {
+// set, or 0, and how far the second store's token base is above the first's.
+func CheckURLs[O settings.SetupOption](first, second *URL, opts []O) (ttl time.Duration, lead int64, err error) {
 	if storePart(first.Text) == storePart(second.Text) {
-		return 0, ErrSameStore
+		return 0, 0, ErrSameStore
 	}
 	var unequal []string
 	for name, value := range lockParams {
@@ -48,18 +48,21 @@ func CheckURLs[O settings.SetupOption](first, second *URL, opts []O) (ttl time.D
 	}
 	if len(unequal) > 0 {
 		slices.Sort(unequal)
-		return 0, fmt.Errorf("%w: the two URLs have different values for %s: a lock setting applies to both stores, so give them the same value", driver.ErrInvalid, strings.Join(unequal, ", "))
+		return 0, 0, fmt.Errorf("%w: the two URLs have different values for %s: a lock setting applies to both stores, so give them the same value", driver.ErrInvalid, strings.Join(unequal, ", "))
 	}
 	given := settings.Locker{TokenBase: -1}
 	if err := settings.Setup(&given, opts...); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	for i, u := range [...]*URL{first, second} {
 		if given.TokenBase >= 0 && u.Parsed.Has("token_base") && u.Settings.TokenBase != given.TokenBase {
-			return 0, fmt.Errorf("%s: %w: the option TokenBase would override its token_base: remove the option, and put each store's base in its URL", URLNames[i], driver.ErrInvalid)
+			return 0, 0, fmt.Errorf("%s: %w: the option TokenBase would override its token_base: remove the option, and put each store's base in its URL", URLNames[i], driver.ErrInvalid)
 		}
 	}
-	return cmp.Or(given.TTL, first.Settings.TTL, second.Settings.TTL), nil
+	if given.TokenBase < 0 { // else both have the option's
+		lead = second.Settings.TokenBase - first.Settings.TokenBase
+	}
+	return cmp.Or(given.TTL, first.Settings.TTL, second.Settings.TTL), lead, nil
 }
 
 // storePart returns a URL without the Locker's parameters, and with the others in order.
