@@ -63,11 +63,23 @@ func (e *StaleError) Error() string {
 	if e.Highest > 0 {
 		seen = e.Highest.String()
 	}
-	text := fmt.Sprintf("%v: token %d for %q, the storage has seen %s; reacquire the lock and retry", ErrStale, e.Presented, e.Resource, seen)
-	if e.Highest/2 > e.Presented { // too far apart for two holders of one store
-		text += " (if the lock store was replaced or restored, set token_base in its URL to the highest token of all resources, not only this one; see docs/fencing.md)"
+	return fmt.Sprintf("%v: token %d for %q, the storage has seen %s; %s", ErrStale, e.Presented, e.Resource, seen, e.advice())
+}
+
+// advice tells by the distance of the tokens whether both are likely to be from one lock store.
+func (e *StaleError) advice() string {
+	const (
+		hour      = lock.Token(time.Hour / time.Microsecond) // many stores' tokens count microseconds
+		retry     = "reacquire the lock and retry"
+		raiseBase = "set token_base in its URL above the highest token of all resources, not only this one; see docs/production.md#raise-the-token-base"
+	)
+	switch gap := e.Highest - e.Presented; {
+	case gap > 10*24*hour:
+		return "the lock store's tokens are far too low, as after a move or a restore: " + raiseBase
+	case gap > 3*hour || e.Highest/2 > e.Presented:
+		return retry + " (if the lock store was replaced or restored, " + raiseBase + ")"
 	}
-	return text
+	return retry
 }
 
 // Is reports whether target is ErrStale.
