@@ -3,7 +3,6 @@
 package main
 
 import (
-	"math"
 	"net"
 	"slices"
 	"strings"
@@ -15,31 +14,6 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
-
-func TestJudgeTokens_EachStep_GivesItsAdvice(t *testing.T) {
-	clock, counter, based := tokenSample{token: 1798e12}, tokenSample{token: 7}, tokenSample{19e14 + 7, 19e14}
-	for name, c := range map[string]struct {
-		first, second tokenSample
-		base          int64
-		problem       bool
-		says          string
-	}{
-		"no base yet":            {clock, counter, 19e14, false, "before you exchange"},
-		"a day later":            {tokenSample{token: clock.token + 864e8}, counter, 19e14, false, "before you exchange"},
-		"the advised base":       {clock, based, 0, false, "suffices"},
-		"a year later":           {tokenSample{token: clock.token + 365*864e8}, based, 0, false, "suffices"},
-		"a small base":           {clock, tokenSample{1007, 1000}, 19e14, true, "too small"},
-		"a base for one day":     {clock, tokenSample{clock.token + 864e8, clock.token + 864e8 - 7}, 19e14, true, "safely"},
-		"exchanged, or way back": {based, clock, 21e14, false, "change nothing"},
-		"exchanged without base": {counter, clock, 0, false, "token_base=1900000000000000 in it now"},
-		"two clocks":             {clock, tokenSample{token: clock.token - 5}, 19e14, true, "safely"},
-		"overflow":               {tokenSample{math.MaxInt64, math.MaxInt64 - 7}, counter, 0, true, "maximum"},
-	} {
-		if f := judgeTokens(c.first, c.second); f.TokenBase != c.base || f.Note == c.problem || !strings.Contains(f.What+f.Mend, c.says) {
-			t.Errorf("%s: got %+v, want %+v", name, f, c)
-		}
-	}
-}
 
 func TestLacks_WeakerStore_NamesEachDifference(t *testing.T) {
 	strong := driver.Traits{Guarantees: lock.Guarantees{

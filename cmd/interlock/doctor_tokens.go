@@ -10,6 +10,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/engine/optional"
+	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
@@ -27,7 +29,17 @@ const (
 // tokenSample is a store's current token, which includes the base of its URL.
 type tokenSample struct{ token, base int64 }
 
-func checkTokens(ctx context.Context, first, second *examined) []moveFinding {
+// moveTokens is what doctor knows of the tokens of a move.
+type moveTokens struct {
+	first, second tokenSample
+
+	oldFirst bool      // the user has said which store is the old one
+	switched time.Time // when a program last issued the second store's tokens, if any has
+	newBase  int64     // for the second store
+}
+
+// checkTokens takes the first store for the old one if oldFirst is set, and else the one with the lower base.
+func checkTokens(ctx context.Context, first, second *examined, oldFirst bool) []moveFinding {
 	both := [...]*examined{first, second}
 	for _, e := range both {
 		if e.traits.Fencing == lock.FencingNone {
@@ -42,8 +54,40 @@ func checkTokens(ctx context.Context, first, second *examined) []moveFinding {
 				"repeat doctor when the store grants locks, with a login that may take them")}}
 		}
 	}
-	seen := fmt.Sprintf("tokens are at %d on %s, and at %d on %s", samples[0].token, first.label(), samples[1].token, second.label())
-	return []moveFinding{moveNote(seen, ""), judgeTokens(samples[0], samples[1])}
+	m := moveTokens{first: samples[0], second: samples[1], oldFirst: oldFirst}
+	all := []moveFinding{moveNote(fmt.Sprintf("tokens are at %d on %s, and at %d on %s", m.first.token, first.label(), m.second.token, second.label()), "")}
+	if max(m.first.token, m.second.token) > math.MaxInt64-4*tokenMargin {
+		return append(all, moveProblem("tokens are close to their maximum, 2^63-1", "no lock with a token is granted beyond it", "check token_base in both URLs"))
+	}
+	m.newBase = baseAbove(m.first.token)
+	if !first.traits.Records && !second.traits.Records {
+		all = append(all, moveNote("neither store keeps records, so fenced writes fail while step 2 rolls out, and it cannot be rolled back",
+			"stop the writers for that step, or move by way of a store that keeps records, such as postgres+table://"))
+	} else if err := m.readRecords(ctx, first, second); err != nil {
+		all = append(all, moveFinding{Finding: checkup.Unchecked("the record of the move", format.OneLine(err.Error()),
+			"let the login use records, or fenced writes can fail while step 2 rolls out")})
+	}
+	return append(all, m.judge())
+}
+
+// readRecords finds out whether the tokens have switched, and advances newBase to one that no move has used.
+func (m *moveTokens) readRecords(ctx context.Context, first, second *examined) error {
+	l, err := stores{url: first.url, second: second.url}.connect(checkup.ReadOnly(ctx), noWarnings)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	lastUse := func(base int64) (time.Time, error) {
+		return lastSuccess(ctx, l, optional.MoveRecord(first.traits.Backend, second.traits.Backend, base), attemptTimeout)
+	}
+	if m.switched, err = lastUse(m.second.base); err != nil {
+		return err
+	}
+	for ; ; m.newBase += tokenMargin {
+		if used, err := lastUse(m.newBase); used.IsZero() {
+			return err
+		}
+	}
 }
 
 // sampleToken takes a lock and releases it, since no store shows its next token.
@@ -71,7 +115,7 @@ func probe(ctx context.Context, s stores, opts ...lock.Option) (lock.Token, erro
 	}
 	defer l.Close()
 	defer report.Text().Await(probeName, report.SlowStore)()
-	h, err := l.Acquire(ctx, probeName, append(opts, lock.MaxWait(probeTimeout))...)
+	h, err := l.Acquire(ctx, probeName, append(opts, lock.MaxWait(probeTimeout), lock.Owner(optional.DoctorOwner))...)
 	if errors.Is(err, lock.ErrHeld) { // doctor has no exit code for that
 		err = fmt.Errorf("%w: %v", lock.ErrUnavailable, err)
 	}
@@ -82,33 +126,42 @@ func probe(ctx context.Context, s stores, opts ...lock.Option) (lock.Token, erro
 	return token, release(h)
 }
 
-// judgeTokens says whether tokens keep growing when the URLs are exchanged, or did when they were.
-func judgeTokens(first, second tokenSample) moveFinding {
-	const stale = "after the exchange, a storage that checks tokens may refuse every write"
-	if max(first.token, second.token) > math.MaxInt64-4*tokenMargin {
-		return moveProblem("tokens are close to their maximum, 2^63-1", "no lock with a token is granted beyond it", "check token_base in both URLs")
-	}
-	lead := second.token - first.token
-	ifFirstIsNew := fmt.Sprintf("if the first URL is the new store, set token_base=%d in it now", baseAbove(second.token))
-	if lead >= minTokenLead {
-		what := "if the second URL is the new store, its token_base suffices"
-		if second.base == 0 {
-			what = "if the second URL is the new store, it needs no token_base"
-		}
-		return moveNote(what, ifFirstIsNew)
-	}
-	base := baseAbove(first.token)
-	ifSecondIsNew := fmt.Sprintf("if the second URL is the new store, set token_base=%d in it before you exchange the URLs", base)
-	const firstSuffices = "if the first URL is the new store, its tokens are high enough: change nothing"
-	f := moveNote(ifSecondIsNew, firstSuffices)
+// judge says whether tokens keep growing until the move has ended.
+func (m *moveTokens) judge() moveFinding {
+	const stale = "a storage that checks tokens may refuse every write once the new store is used alone"
+	lead := m.second.token - m.first.token
+	setBase := fmt.Sprintf("if the second URL is the new store, set token_base=%d in it before step 2", m.newBase)
+	ifFirstIsNew := fmt.Sprintf("if the first URL is the new store, set token_base=%d in it, and go back to step 1", baseAbove(m.second.token))
+	var f moveFinding
 	switch {
+	case lead >= minTokenLead && !m.switched.IsZero():
+		return m.judgeSwitched(ifFirstIsNew)
+	case lead >= minTokenLead && m.second.base > m.first.base:
+		return moveNote("if the second URL is the new store, its token_base suffices", ifFirstIsNew)
+	case lead >= minTokenLead:
+		f = moveNote(setBase+": its tokens are high enough, but the base tells this move from others", ifFirstIsNew)
 	case lead > -minTokenLead:
-		f = moveProblem("neither store's tokens are safely above the other's", stale, ifSecondIsNew+"; "+ifFirstIsNew)
-	case second.base > 0 && first.base == 0: // only the second looks prepared for a move
-		f = moveProblem("token_base in the second URL is too small", stale, ifSecondIsNew+"; "+firstSuffices)
+		f = moveProblem("neither store's tokens are safely above the other's", stale, setBase+"; "+ifFirstIsNew)
+	case !m.oldFirst && m.first.base > m.second.base:
+		f = moveNote("if the first URL is the new store, its token_base suffices", setBase)
+	default:
+		f = moveProblem("token_base in the second URL is too small", stale, setBase+"; if the first URL is the new store, change nothing")
+		if m.second.base == 0 {
+			f.What = "token_base is missing in the second URL"
+		}
 	}
-	f.TokenBase = base
+	f.TokenBase = m.newBase
 	return f
+}
+
+// judgeSwitched is judge for programs that use the second store's tokens.
+func (m *moveTokens) judgeSwitched(ifFirstIsNew string) moveFinding {
+	what := "tokens come from the second URL, because a program has had it as its first (last used " + jobrun.Format(m.switched) + ")"
+	if m.second.base <= m.first.base {
+		return moveProblem(what, "a storage that checks tokens refuses every write with the first URL alone", ifFirstIsNew+"; if the second is, change nothing")
+	}
+	return moveNote(what+": its token_base suffices, but the first URL cannot be used alone",
+		fmt.Sprintf("if that was another service, and yours has not begun step 1, use the base %d instead; %s", m.newBase, ifFirstIsNew))
 }
 
 // baseAbove returns a round base, so that everybody who asks gets the same. It does not count on the

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -39,7 +40,10 @@ func TestDoctor_AdvisedBase_KeepsTokensGrowing(t *testing.T) {
 		if again, _, _ := look(t, "doctor", "--url", old, "--second-url", next); !strings.Contains(again, "token_base suffices") {
 			t.Fatalf("after the advice\n%s%s\ndoctor says\n%s", out, errOut, again)
 		}
-		for _, step := range []stores{{old, next}, {next, old}, {next, ""}} {
+		if !strings.Contains(out, "token_base is missing") {
+			t.Errorf("doctor does not miss the base:\n%s", out)
+		}
+		for _, step := range []stores{{old, next}, {old, ""}, {next, old}, {old, next}, {next, ""}} {
 			out, errOut, _ := look(t, "run", "--url", step.url, "--second-url", step.second, t.Name(), "--", "printenv", "LOCK_TOKEN")
 			token, _ := strconv.ParseInt(strings.TrimSpace(out), 10, 64)
 			if token <= last {
@@ -49,6 +53,42 @@ func TestDoctor_AdvisedBase_KeepsTokensGrowing(t *testing.T) {
 		}
 		old = next
 	}
+}
+
+func TestMove_ToolsWithTheURLsOfStep2_DoNotSwitchTheTokens(t *testing.T) {
+	t.Parallel()
+	redis := "redis://" + testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr()
+	old, bare := redis+"?fencing=counter", redis+"/1?fencing=counter"
+	advisedBase := func() string {
+		out, _, _ := look(t, "doctor", "--url", old, "--second-url", bare)
+		return regexp.MustCompile(`token_base=\d+`).FindString(out)
+	}
+	base := advisedBase()
+	next := bare + "&" + base
+	hasSwitched := func() bool {
+		out, _, _ := look(t, "doctor", "--url", old, "--second-url", next)
+		return strings.Contains(out, "tokens come from the second URL")
+	}
+	mustPrint(t, 0, "", "run", "--url", old, "--once-per", "1h", "job", "--", "true")
+	const step2 = `LOCK_URL=$1 LOCK_SECOND_URL=$2 "$0" `
+	mustScript(t, 0, "copied", step2+"copy-records job", next, old)
+	for _, tool := range []string{"doctor job", "status job", "list", "forget job"} {
+		if out, code := script(t, step2+tool, next, old); code > 1 || hasSwitched() {
+			t.Fatalf("%s has failed, or switched the tokens: exit code %d\n%s", tool, code, out)
+		}
+	}
+	mustScript(t, 0, "", step2+"run job -- true", next, old)
+	if !hasSwitched() || advisedBase() == base {
+		t.Errorf("after a job's lock, doctor does not report the switch, or gives another service %s too", base)
+	}
+}
+
+func TestDoctor_MoveWithALimit_NamesIt(t *testing.T) {
+	t.Parallel()
+	mustPrint(t, exitcode.Findings, "maximum", "doctor", "--url", "memory://x?token_base=9223372036854775000", "--second-url", "memory://y")
+	mustScript(t, exitcode.Unavailable, "#leave-a-dead-store", `"$0" doctor --url redis://127.0.0.1:1 --second-url memory://y`)
+	postgres := testserver.NeedPostgres(t, testserver.PostgresOptions{}).URL()
+	mustPrint(t, exitcode.Findings, "neither store keeps records", "doctor", "--url", postgres, "--second-url", postgres+"&prefix=new")
 }
 
 func TestDoctor_SecondURL_ChecksWhatWasAsked(t *testing.T) {
