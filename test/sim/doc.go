@@ -2,7 +2,8 @@
 // and looks for what no fault excuses. The clients are package redis's and package
 // redlock's own, over go-redis; the servers are miniredis, which runs the real
 // scripts. A smaller world, in engine_test.go, has the engine alone over a store in
-// memory, or over package lease; spread_test.go runs leader.Spread there.
+// memory, or over package lease; spread_test.go runs leader.Spread there, and move_test.go moves a
+// service between several such stores.
 //
 // A world's calls and faults come from its seed. The Go runtime orders the events of one instant at
 // random, so a seed can take several courses.

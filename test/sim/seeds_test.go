@@ -17,6 +17,7 @@ const (
 	engineSeeds = 200
 	leaseSeeds  = 100
 	spreadSeeds = 12
+	moveSeeds   = 40
 	worldSeeds  = 3
 	shortSeeds  = 4 // with -short
 )
@@ -51,13 +52,17 @@ type scenario func(*world, *testing.T)
 
 // play plays one history.
 func play(t *testing.T, run scenario, stores storesOf, flaw string, seed uint64) *world {
-	w := &world{
+	w := newEngineWorld(stores, flaw, seed)
+	alone(t, seed, func(t *testing.T) { run(w, t) })
+	return w
+}
+
+func newEngineWorld(stores storesOf, flaw string, seed uint64) *world {
+	return &world{
 		seed: seed, flaw: flaw, stores: stores, server: memory.NewStore(), rng: rand.New(rand.NewPCG(seed, 0)),
 		freed: make(map[string]bool), ended: make(map[string]bool), lastID: make(map[string]string),
 		holds: make(map[string][]*hold), tokens: make(map[string]lock.Token),
 	}
-	alone(t, seed, func(t *testing.T) { run(w, t) })
-	return w
 }
 
 func TestSimulator(t *testing.T) { simulate(t, (*world).run, memoryStores, engineSeeds) }
