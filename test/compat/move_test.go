@@ -1,0 +1,39 @@
+//go:build compat
+
+package compat
+
+import (
+	"fmt"
+	"testing"
+)
+
+// A host of release 5 neither sets nor reads the record of a move, so tokens can fall while steps 1
+// and 2 are mixed. All else must hold.
+func TestCommand_MoveWithOldAndNewHosts_ExcludesAndTokensGrow(t *testing.T) {
+	current, all := buildCommand(t, today(t)), releases(t)
+	t.Parallel()
+	steps := []string{"--url $URL", "--url $URL --second-url $NEW", "--url $NEW --second-url $URL", "--url $NEW"}
+	for _, r := range all {
+		if r.lacks("move") {
+			continue
+		}
+		old := buildCommand(t, r)
+		s := newShell(t, urlOf("redis", "?fencing=counter")(t).address)
+		s.vars["NEW"] = urlOf("etcd", "?token_base=9000000000000000")(t).address
+		turns := []struct {
+			program string
+			step    int
+		}{{old, 0}, {current, 1}, {old, 0}, {old, 1}, {current, 1}, {old, 1}, {current, 2}, {old, 2}, {current, 1}, {old, 2}, {current, 3}, {old, 2}, {old, 3}, {current, 2}}
+		var last int64
+		for i, turn := range turns {
+			holder := s.hold(turn.program, fmt.Sprintf("run %s moved", steps[turn.step]))
+			rival := turns[max(i-1, 0)]
+			s.start(rival.program, fmt.Sprintf("run %s moved -- $JOB", steps[rival.step])).skips(75)
+			holder.finish().exits(0)
+			if holder.token() <= last {
+				t.Fatalf("%s: turn %d has the token %d after %d", r.name, i, holder.token(), last)
+			}
+			last = holder.token()
+		}
+	}
+}
