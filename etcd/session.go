@@ -114,7 +114,7 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 	}
 	if p == st.lockLeases && l.ttl != ttl {
 		st.revoke(l)
-		return nil, fmt.Errorf("%w: TTL %v is below the cluster's minimum of %v", driver.ErrUnsupported, ttl, l.ttl)
+		return nil, fmt.Errorf("%w: TTL %v is below the cluster's minimum of %v: use %v or more", driver.ErrUnsupported, ttl, l.ttl, l.ttl)
 	}
 	// A late copy of the request can grant the lease again after it has ended, but without
 	// its epoch key. So the lease needs an epoch key from the start: other late requests then fail.

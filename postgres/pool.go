@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 )
 
 const (
@@ -198,7 +199,7 @@ func (p *sessionPool) admit(ttl time.Duration) error {
 		}
 	}
 	if len(kept) > maxTTLs {
-		return fmt.Errorf("%w: TTL %v exceeds the limit of %d distinct TTLs in use (each needs a session): use another Locker", driver.ErrInvalid, ttl, maxTTLs)
+		return sessionpool.TooManyTTLs(ttl, maxTTLs)
 	}
 	for _, s := range p.sessions {
 		switch {

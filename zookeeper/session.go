@@ -117,7 +117,7 @@ func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration)
 	}
 	if s.ttl != ttl {
 		st.end(s)
-		return nil, fmt.Errorf("%w: the servers granted a session timeout of %v for TTL %v: the TTL must be between their minSessionTimeout and maxSessionTimeout", driver.ErrUnsupported, s.ttl, ttl)
+		return nil, fmt.Errorf("%w: the servers granted a session timeout of %v for TTL %v: use %v, or give every server a minSessionTimeout and maxSessionTimeout that allow it", driver.ErrUnsupported, s.ttl, ttl, s.ttl)
 	}
 	if st.client.LacksPrefix() && !st.readOnly {
 		_ = s.makePrefix(ctx) // a request that needs the prefix tries again

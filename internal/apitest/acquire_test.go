@@ -39,7 +39,7 @@ func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		{"empty name", "", nil, lock.ErrInvalid, "empty name"},
 		{"long name", strings.Repeat("x", 513), nil, lock.ErrInvalid, "513 bytes is above the maximum of 512"},
 		{"huge name", strings.Repeat("x", 2_000_000), nil, lock.ErrInvalid, "2000000 bytes"},
-		{"zero TTL", "n", []lock.Option{lock.TTL(0)}, lock.ErrInvalid, "below the minimum of 1ms"},
+		{"zero TTL", "n", []lock.Option{lock.TTL(0)}, lock.ErrInvalid, "below the minimum of 1ms: use a positive duration"},
 		{"negative TTL", "n", []lock.Option{lock.TTL(-time.Second)}, lock.ErrInvalid, "-1s"},
 		{"tiny TTL", "n", []lock.Option{lock.TTL(time.Millisecond)}, lock.ErrInvalid, "minimum of 100ms"},
 		{"huge TTL", "n", []lock.Option{lock.TTL(1<<63 - 1)}, lock.ErrInvalid, ""},

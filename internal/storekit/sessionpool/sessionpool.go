@@ -142,7 +142,7 @@ func (p *Pool[S]) class(ttl time.Duration) (*class[S], error) {
 		}
 	}
 	if len(p.classes) >= p.Most {
-		return nil, fmt.Errorf("%w: cannot add TTL %v: at most %d different TTLs can be in use, as each needs a session or lease; use another Locker", lock.ErrInvalid, ttl, p.Most)
+		return nil, TooManyTTLs(ttl, p.Most)
 	}
 	if p.classes == nil {
 		p.classes = make(map[time.Duration]*class[S])
@@ -150,6 +150,12 @@ func (p *Pool[S]) class(ttl time.Duration) (*class[S], error) {
 	c = &class[S]{making: make(chan struct{}, 1)}
 	p.classes[ttl] = c
 	return c, nil
+}
+
+// TooManyTTLs refuses ttl on a store that already has sessions for the most TTLs that it allows.
+func TooManyTTLs(ttl time.Duration, most int) error {
+	return fmt.Errorf("%w: cannot add TTL %v: at most %d different TTLs can be in use, as each needs a session or lease: "+
+		"give the locks one TTL and limit their work with MaxHold, or use another Locker", lock.ErrInvalid, ttl, most)
 }
 
 // Leave counts one lock less on s.
