@@ -14,15 +14,14 @@
 // Handles, Contexts and errors are the same as on any other store. The package also works
 // under testing/synctest, where a TTL of an hour passes at once.
 //
-// The in-memory store has features that yours may lack, such as serving waiters in order.
-// The [guide] shows how to run a test on real stores too.
+// The in-memory store does not have the limits of yours. It accepts any number of TTLs from 100 ms
+// to 30 days, can change that of a held lock, and serves waiters in order. The [guide] shows how
+// to run a test on real stores too.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md
 package locktest
 
 import (
-	"context"
-	"iter"
 	"sync"
 	"time"
 
@@ -49,35 +48,48 @@ type Locker struct {
 // New returns a Locker with a store of its own. It is closed when the test ends.
 func New(t T, opts ...lock.SetupOption) *Locker {
 	t.Helper()
-	s := &store{Store: memory.NewStore()}
-	l, err := lock.New(s, opts...)
-	if err != nil {
-		t.Fatalf("locktest: %v", err)
-	}
-	t.Cleanup(func() {
-		s.set(func() { s.away, s.delay = false, 0 })
-		_ = l.Close() // the test may have closed it
-	})
-	return &Locker{l, t, s}
+	l := &Locker{t: t, store: &store{Store: memory.NewStore(), processes: map[lock.Locker]*process{}}}
+	l.Locker = l.Another(opts...)
+	return l
 }
 
 // Unwrap returns the Locker underneath.
 func (l *Locker) Unwrap() lock.Locker { return l.Locker }
 
 // Another returns a second Locker on the same store, like that of another process. Away,
-// Delay and NextToken affect both.
+// Delay and NextToken affect both, and CutOff only one.
 func (l *Locker) Another(opts ...lock.SetupOption) lock.Locker {
 	l.t.Helper()
-	other, err := lock.New(l.store, opts...)
+	p := newProcess(l.store)
+	other, err := lock.New(p, opts...)
 	if err != nil {
 		l.t.Fatalf("locktest: %v", err)
 	}
+	l.store.set(func() { l.store.processes[other] = p })
 	l.t.Cleanup(func() {
-		l.Away(false) // this runs before the cleanup of New
+		l.Away(false) // or Close would wait for the store
 		l.Delay(0)
-		_ = other.Close()
+		p.connect()
+		_ = other.Close() // the test may have closed it
 	})
 	return other
+}
+
+// CutOff is [Locker.Away] for one process, until reconnect is called. locker is l, a result of
+// its Another, or a wrapper of one with an Unwrap method.
+//
+// Its locks expire after their TTL, and others can then take them. Its waiters lose their
+// places in the queue. It does not hear of Lose, so it can go on beside the next holder until its
+// Deadline, or until a renewal after reconnect.
+func (l *Locker) CutOff(locker lock.Locker) (reconnect func()) {
+	l.t.Helper()
+	p := l.store.processOf(locker)
+	if p == nil {
+		l.t.Errorf("locktest: CutOff(%T): pass this Locker, or one from its Another", locker)
+		return func() {}
+	}
+	p.cutOff()
+	return p.connect
 }
 
 // Lose takes the lock name away from its holder, as if an administrator had deleted its
@@ -112,6 +124,23 @@ type store struct {
 	next  int64            // the token of the next grant; 0 if the test has not set it
 	add   int64            // to the tokens of later grants
 	added map[string]int64 // to earlier ones, by the claim's ID
+
+	processes map[lock.Locker]*process
+}
+
+// processOf returns nil if locker is not on this store.
+func (s *store) processOf(locker lock.Locker) *process {
+	if wrapper, ok := locker.(interface{ Unwrap() lock.Locker }); ok {
+		return s.processOf(wrapper.Unwrap())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for known, p := range s.processes { // an index would panic for a type that is not comparable
+		if known == locker {
+			return p
+		}
+	}
+	return nil
 }
 
 func (s *store) set(change func()) {
@@ -127,89 +156,11 @@ func (s *store) Traits() driver.Traits {
 	return t
 }
 
-// ask calls do, unless the store is away.
-func (s *store) ask(ctx context.Context, do func()) error {
-	s.mu.Lock()
-	delay := s.delay
-	s.mu.Unlock()
-	if delay > 0 {
-		timer := time.NewTimer(delay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.away {
-		return driver.ErrUnavailable
-	}
-	do()
-	return nil
-}
-
-// Do implements [driver.Store].
-func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
-	err := s.ask(ctx, func() {
-		s.Store.Do(ctx, claims)
-		for _, c := range claims {
-			s.retoken(c)
-		}
-	})
-	if err != nil {
-		for _, c := range claims {
-			c.Answer = driver.Answer{Err: err}
-		}
-	}
-}
-
-// Inspect implements [driver.Inspector].
-func (s *store) Inspect(ctx context.Context, name string) (all []driver.Entry, err error) {
-	err = s.ask(ctx, func() {
-		all, _ = s.Store.Inspect(ctx, name) // it has no errors
-		for i := range all {
-			s.retell(&all[i])
-		}
-	})
-	return all, err
-}
-
-// List implements [driver.Inspector].
-func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
-	return func(yield func(driver.Entry, error) bool) {
-		var all []driver.Entry
-		err := s.ask(ctx, func() {
-			for e := range s.Store.List(ctx, prefix) { //nolint:errcheck // it has no errors
-				s.retell(&e)
-				all = append(all, e)
-			}
-		})
-		for _, e := range all {
-			if !yield(e, nil) {
-				return
-			}
-		}
-		if err != nil {
-			yield(driver.Entry{}, err)
-		}
-	}
-}
-
 // retell gives an entry the token that its holder was given.
 func (s *store) retell(e *driver.Entry) {
 	if e.Token > 0 {
 		e.Token += s.added[e.ID]
 	}
-}
-
-// Revoke implements [driver.Inspector].
-func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
-	if err := s.ask(ctx, func() {}); err != nil {
-		return err
-	}
-	return s.Store.Revoke(ctx, e)
 }
 
 // retoken adds to a claim's token what NextToken asked for.

@@ -6,34 +6,35 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// Away and Delay also apply to records and tickets. The memory store's methods have no errors.
+// Away, CutOff and Delay also apply to records and tickets. The memory store's methods have no errors.
 
 // ReadRecord implements [driver.Recorder].
-func (s *store) ReadRecord(ctx context.Context, name string) (millis int64, err error) {
-	err = s.ask(ctx, func() { millis, _ = s.Store.ReadRecord(ctx, name) })
+func (p *process) ReadRecord(ctx context.Context, name string) (millis int64, err error) {
+	err = p.ask(ctx, func() { millis, _ = p.Store.ReadRecord(ctx, name) })
 	return millis, err
 }
 
 // RaiseRecord implements [driver.Recorder].
-func (s *store) RaiseRecord(ctx context.Context, name string, millis int64) error {
-	return s.ask(ctx, func() { _ = s.Store.RaiseRecord(ctx, name, millis) })
+func (p *process) RaiseRecord(ctx context.Context, name string, millis int64) error {
+	return p.ask(ctx, func() { _ = p.Store.RaiseRecord(ctx, name, millis) })
 }
 
 // RemoveRecord implements [driver.Recorder].
-func (s *store) RemoveRecord(ctx context.Context, name string) error {
-	return s.ask(ctx, func() { _ = s.Store.RemoveRecord(ctx, name) })
+func (p *process) RemoveRecord(ctx context.Context, name string) error {
+	return p.ask(ctx, func() { _ = p.Store.RemoveRecord(ctx, name) })
 }
 
 // Detach implements [driver.Detacher].
-func (s *store) Detach(ctx context.Context, c *driver.Claim) {
-	if err := s.ask(ctx, func() { s.Store.Detach(ctx, c) }); err != nil {
+func (p *process) Detach(ctx context.Context, c *driver.Claim) {
+	if err := p.ask(ctx, func() { p.Store.Detach(ctx, c) }); err != nil {
 		c.Answer = driver.Answer{Err: err}
 	}
 }
 
 // Resume implements [driver.Detacher].
-func (s *store) Resume(ctx context.Context, c *driver.Claim) {
-	if err := s.ask(ctx, func() { s.Store.Resume(ctx, c) }); err != nil {
+func (p *process) Resume(ctx context.Context, c *driver.Claim) {
+	resume := func(c *driver.Claim) { p.Store.Resume(ctx, c) }
+	if err := p.ask(ctx, func() { p.sendLocked(c, resume) }); err != nil {
 		c.Answer = driver.Answer{Err: err}
 	}
 }
