@@ -10,21 +10,20 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
-// requestTimeout limits an Acquire, beyond the wait for a dead holder.
-const requestTimeout = 15 * time.Second
-
 // benchmark collects the samples of one Locker.
 type benchmark struct {
 	*Options
 	result  Result
 	lockers [2]lock.Locker // the second is the peer, or the first again
-	skipped bool           // the store was not open at the start
+	givenUp error          // why the store is not measured any further
+	grants  atomic.Int64   // shows the watchdog that a measurement goes on
 
 	plain, token *row
 	handOffs     []time.Duration
@@ -35,32 +34,21 @@ type benchmark struct {
 func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
 	notOpen := optional.NotOpen(l) // first: the Guarantees are unknown until it is nil
 	g := l.Guarantees()
-	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, skipped: notOpen != nil}
+	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, givenUp: notOpen}
 	b.plain, b.token = newRow(b, name), newRow(b, name+"+token", lock.WithToken())
-	b.result = Result{Name: name, Guarantees: g, Failed: notOpen, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
+	b.result = Result{Name: name, Guarantees: g, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
 	if peer := o.Peers[name]; peer != nil {
 		b.lockers[1] = peer
 	}
 	return b
 }
 
-// run reports whether the measurement succeeded.
-func (b *benchmark) run(ctx context.Context, measure func(context.Context) error) bool {
-	if b.skipped || ctx.Err() != nil {
-		return false
-	}
-	err := measure(ctx)
-	if err != nil {
-		b.result.Failed = err
-	}
-	return err == nil
-}
-
 func (b *benchmark) addTo(r *Report) {
 	x := b.result
+	x.Failed = cmp.Or(b.givenUp, x.Failed)
 	x.P50, x.P99, x.Many = b.plain.duration(columnP50), quantile(b.plain.pairs, 0.99), median(b.plain.rates[b.Callers])
 	x.TokenP50, x.TokenP99, x.TokenMany = b.token.duration(columnP50), quantile(b.token.pairs, 0.99), median(b.token.rates[b.Callers])
-	x.OneName, x.Jain, x.HandOff = median(b.plain.figures[columnOneName]), median(b.jain), b.plain.duration(columnHandOff)
+	x.OneName, x.Jain, x.HandOff = measured(b.plain.figures[columnOneName]), measured(b.jain), b.plain.duration(columnHandOff)
 	r.Results, r.Turns[x.Name] = append(r.Results, x), b.turns
 	for _, callers := range slices.Sorted(maps.Keys(b.plain.rates)) {
 		r.Rates[x.Name] = append(r.Rates[x.Name], Rate{callers, median(b.plain.rates[callers])})
@@ -84,9 +72,11 @@ func median(all []float64) float64 {
 }
 
 func (b *benchmark) acquire(ctx context.Context, client int, name string, opts ...lock.Option) (*lock.Handle, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout+2*b.result.TTL)
-	defer cancel()
-	return b.lockers[client].Acquire(ctx, b.Prefix+name, append([]lock.Option{lock.TTL(b.result.TTL)}, opts...)...)
+	h, err := b.lockers[client].Acquire(ctx, b.Prefix+name, append([]lock.Option{lock.TTL(b.result.TTL)}, opts...)...)
+	if err == nil {
+		b.grants.Add(1)
+	}
+	return h, err
 }
 
 func (b *benchmark) pair(ctx context.Context, client int, name string, opts ...lock.Option) error {
@@ -120,14 +110,14 @@ func (b *benchmark) repeat(callers int, do func(caller int) error) (load, error)
 		})
 	}
 	all.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		return load{}, err // the rate would include the wait for the error
+	}
 	var total, squares float64
 	for _, n := range counts {
 		total, squares = total+n, squares+n*n
 	}
-	if total == 0 {
-		return load{}, cmp.Or(errs...)
-	}
-	return load{total / time.Since(start).Seconds(), total * total / (float64(callers) * squares), slices.Max(longest)}, cmp.Or(errs...)
+	return load{total / time.Since(start).Seconds(), total * total / (float64(callers) * squares), slices.Max(longest)}, nil
 }
 
 // latency times at least one pair, and more until d is over. All have one name: a name's first
@@ -149,7 +139,9 @@ func (r *row) latency(ctx context.Context, d time.Duration) (samples []time.Dura
 
 func (r *row) throughput(ctx context.Context, callers int) (float64, error) {
 	l, err := r.repeat(callers, func(caller int) error { return r.pair(ctx, 0, "many/"+strconv.Itoa(caller), r.opts...) })
-	r.rates[callers] = append(r.rates[callers], l.rate)
+	if err == nil {
+		r.rates[callers] = append(r.rates[callers], l.rate)
+	}
 	return l.rate, err
 }
 
@@ -233,8 +225,6 @@ func (b *benchmark) handOff(ctx context.Context) error {
 }
 
 func (b *benchmark) recovery(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*b.result.TTL+3*requestTimeout)
-	defer cancel()
 	kill, err := b.Kill(ctx, b.result.Name, b.Prefix+"dies", b.result.TTL)
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
@@ -244,6 +234,9 @@ func (b *benchmark) recovery(ctx context.Context) error {
 	case kill == nil:
 		return fmt.Errorf("%w: Options.Kill returned a nil function", lock.ErrInvalid)
 	}
-	b.result.Recovery, err = b.timeWaiter(ctx, 0, "dies", 100*time.Millisecond, kill)
+	// A standby has waited for a while when its holder dies. On Postgres it has seen the holder's
+	// session by then, and leaves the lock unused for a second after that ends.
+	queueTime := min(time.Second, b.result.TTL/2)
+	b.result.Recovery, err = b.timeWaiter(ctx, 0, "dies", queueTime, kill)
 	return err
 }

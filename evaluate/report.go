@@ -20,6 +20,10 @@ func (r *Report) String() string {
 	}
 	fmt.Fprintln(t, "\tTOKENS\tENDS BY\tORDER\tSURVIVES\t"+server)
 	for _, x := range r.Results {
+		if !x.wasOpen() {
+			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t%s\n", x.Name, r.Options.Servers[x.Name])
+			continue
+		}
 		g, order := x.Guarantees, "none"
 		if g.FIFO {
 			order = "FIFO"
@@ -53,9 +57,12 @@ func (r *Report) String() string {
 	return b.String()
 }
 
+// wasOpen reports whether the Guarantees are known.
+func (r *Result) wasOpen() bool { return r.Failed == nil || r.Guarantees.MaxTTL > 0 }
+
 func (r *Report) withoutPeer() (names []string) {
 	for _, x := range r.Results {
-		if r.Options.Peers[x.Name] == nil {
+		if r.Options.Peers[x.Name] == nil && x.wasOpen() {
 			names = append(names, x.Name)
 		}
 	}

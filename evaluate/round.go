@@ -70,9 +70,10 @@ func warmUp(ctx context.Context, rows []*row, o Options) {
 		lockers[b.result.Name] = b.lockers[0]
 	}
 	discarded := newRows(lockers, &o)
+	probeAll(ctx, benchmarksOf(discarded))
 	runRound(ctx, discarded, &o)
 	for i, b := range benchmarksOf(discarded) {
-		all[i].result.Failed = cmp.Or(all[i].result.Failed, b.result.Failed)
+		all[i].result.Failed, all[i].givenUp = b.result.Failed, cmp.Or(all[i].givenUp, b.givenUp)
 	}
 }
 
