@@ -13,7 +13,7 @@ import (
 )
 
 func TestOneHolder(t *testing.T) {
-	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+	storetest.RunStock(t, func(t *testing.T, s *storetest.Store) {
 		first, second := s.Locker(t), s.Locker(t) // like two processes
 		if _, err := first.Acquire(t.Context(), "sku:42", lock.WithToken(), lock.MaxWait(time.Minute)); err != nil {
 			t.Fatal(err)
@@ -27,7 +27,7 @@ func TestOneHolder(t *testing.T) {
 func TestCompare(t *testing.T) {
 	lockers, peers := map[string]lock.Locker{}, map[string]lock.Locker{}
 	for _, kind := range storetest.All() {
-		s := storetest.Start(t, kind)
+		s := storetest.StartStock(t, kind)
 		lockers[string(kind)], peers[string(kind)] = s.Locker(t), s.Locker(t)
 	}
 	quick := evaluate.Options{Peers: peers, Rounds: 7, For: 20 * time.Millisecond, Callers: 4}
@@ -51,6 +51,22 @@ func TestLostLock(t *testing.T) {
 		return ctx.Err()
 	})
 	if !errors.Is(err, lock.ErrLost) {
+		t.Errorf("got %v, want ErrLost", err)
+	}
+}
+
+func TestTakeover(t *testing.T) {
+	locks := locktest.New(t, lock.TTL(2*time.Second))
+	first, err := locks.TryAcquire(t.Context(), "job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	reconnect := locks.CutOff(locks)
+	if _, err := locks.Another().Acquire(t.Context(), "job", lock.MaxWait(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	reconnect()
+	if err := first.Confirm(t.Context()); !errors.Is(err, lock.ErrLost) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }

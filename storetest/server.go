@@ -14,9 +14,17 @@ import (
 
 func init() { testserver.UseEngine(docker.Do) }
 
+// limits says what a server accepts. Redis and etcd have the same limits either way.
+type limits int
+
+const (
+	wideLimits limits = iota // short TTLs keep tests fast
+	stockLimits
+)
+
 var servers = map[Kind]struct {
 	program string // what to install
-	start   func(context.Context) (url string, stop func() error, err error)
+	start   func(context.Context, limits) (url string, stop func() error, err error)
 }{
 	Redis:     {"redis-server", startRedis},
 	Redlock:   {"redis-server", startRedlock},
@@ -26,7 +34,7 @@ var servers = map[Kind]struct {
 }
 
 // startServer returns the URL of a server that is ready.
-func startServer(ctx context.Context, kind Kind) (url string, stop func() error, err error) {
+func startServer(ctx context.Context, kind Kind, l limits) (url string, stop func() error, err error) {
 	server, ok := servers[kind]
 	if !ok {
 		return "", nil, fmt.Errorf("unknown store %q; use one of %v", kind, All())
@@ -38,7 +46,7 @@ func startServer(ctx context.Context, kind Kind) (url string, stop func() error,
 		}
 		return url, func() error { return nil }, nil
 	}
-	url, stop, err = server.start(ctx)
+	url, stop, err = server.start(ctx, l)
 	if errors.Is(err, testserver.ErrNone) {
 		err = fmt.Errorf("%s: %w\nstart Docker, install %s, or set %s to the URL of a running server", kind, err, server.program, variable)
 		if only := os.Getenv("INTERLOCK_SERVERS"); only != "" {
@@ -63,27 +71,28 @@ func checkServer(ctx context.Context, kind Kind, url string) error {
 	return nil
 }
 
-func startRedis(ctx context.Context) (string, func() error, error) {
+func startRedis(ctx context.Context, _ limits) (string, func() error, error) {
 	return started(testserver.StartRedis(ctx, testserver.RedisOptions{}))
 }
 
-func startRedlock(ctx context.Context) (string, func() error, error) {
+func startRedlock(ctx context.Context, _ limits) (string, func() error, error) {
 	addrs, stop, err := testserver.StartRedisSet(ctx, 3)
 	return "redlock://" + strings.Join(addrs, ","), stop, err
 }
 
 // startEtcd keeps fsync on, as on Postgres, so that comparisons are fair. A server that
 // is given by its address is taken as it is.
-func startEtcd(ctx context.Context) (string, func() error, error) {
+func startEtcd(ctx context.Context, _ limits) (string, func() error, error) {
 	return started(testserver.StartEtcd(ctx, testserver.EtcdOptions{Durable: !given("INTERLOCK_ETCD_ADDR")}))
 }
 
-func startZooKeeper(ctx context.Context) (string, func() error, error) {
-	return started(testserver.StartZooKeeper(ctx, testserver.ZooKeeperOptions{Durable: !given("INTERLOCK_ZOOKEEPER_ADDR")}))
+func startZooKeeper(ctx context.Context, l limits) (string, func() error, error) {
+	ours := !given("INTERLOCK_ZOOKEEPER_ADDR")
+	return started(testserver.StartZooKeeper(ctx, testserver.ZooKeeperOptions{Durable: ours, Stock: ours && l == stockLimits}))
 }
 
-func startPostgres(ctx context.Context) (string, func() error, error) {
-	return started(testserver.StartPostgres(ctx, testserver.PostgresOptions{}))
+func startPostgres(ctx context.Context, l limits) (string, func() error, error) {
+	return started(testserver.StartPostgres(ctx, testserver.PostgresOptions{Stock: l == stockLimits}))
 }
 
 func given(variable string) bool { return os.Getenv(variable) != "" && testserver.UsesEnv() }

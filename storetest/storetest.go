@@ -1,7 +1,7 @@
 // Package storetest runs your tests on real lock stores: Redis, Redlock, etcd, ZooKeeper
 // and Postgres.
 //
-//	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+//	storetest.RunStock(t, func(t *testing.T, s *storetest.Store) {
 //		locker := s.Locker(t)
 //		// ...
 //	})
@@ -25,8 +25,9 @@
 // in a container needs the host's network and TESTCONTAINERS_HOST_OVERRIDE=127.0.0.1.
 //
 // The servers that it starts are local and not replicated, so they show nothing of a
-// failover or of your network's latency. Its ZooKeeper accepts TTLs that one with default
-// settings refuses.
+// failover or of your network's latency. Those of [RunStock] and [StartStock] have their default
+// limits. Those of [Run], [Start] and [Lockers] accept more, so a test can pass on them with a TTL
+// that production refuses.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md
 package storetest
@@ -63,7 +64,7 @@ type Store struct {
 
 	// URL is for [lock.Open]. It turns fencing tokens on, and has a random prefix that
 	// keeps its locks apart from those of other Stores. It always has a query, so
-	// parameters can be appended: s.URL + "&ttl=5s".
+	// parameters can be appended: s.URL + "&ttl=15s".
 	URL string
 
 	// ServerURL is URL without what this package adds. Give that of Postgres to pgx, or
@@ -75,10 +76,21 @@ type Store struct {
 // subtest starts its own store, so "go test -run TestName/etcd" starts only etcd.
 func Run(t *testing.T, test func(t *testing.T, s *Store), kinds ...Kind) {
 	t.Helper()
+	run(t, test, kinds, wideLimits)
+}
+
+// RunStock is [Run] on the servers of [StartStock].
+func RunStock(t *testing.T, test func(t *testing.T, s *Store), kinds ...Kind) {
+	t.Helper()
+	run(t, test, kinds, stockLimits)
+}
+
+func run(t *testing.T, test func(t *testing.T, s *Store), kinds []Kind, l limits) {
+	t.Helper()
 	for _, kind := range orAll(kinds) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Helper()
-			test(t, Start(t, kind))
+			test(t, start(t, kind, l))
 		})
 	}
 }
@@ -108,7 +120,26 @@ func orAll(kinds []Kind) []Kind {
 // t.Fatal if the store cannot start. A server from the environment keeps running.
 func Start(t testing.TB, kind Kind) *Store {
 	t.Helper()
-	server, stop, err := startServer(t.Context(), kind)
+	return start(t, kind, wideLimits)
+}
+
+// StartStock is [Start] for a server with its default limits:
+//
+//	                      StartStock    Start
+//	TTL on ZooKeeper      12 s to 40 s  1.2 s to 2 min
+//	ZooKeeper's clients   60 a host     any number
+//	Postgres' clients     100           200, with twice the locks
+//
+// A server from the environment keeps its own limits. The URL still turns fencing tokens on, and
+// Redlock's quarantine off.
+func StartStock(t testing.TB, kind Kind) *Store {
+	t.Helper()
+	return start(t, kind, stockLimits)
+}
+
+func start(t testing.TB, kind Kind, l limits) *Store {
+	t.Helper()
+	server, stop, err := startServer(t.Context(), kind, l)
 	if err != nil {
 		t.Fatalf("storetest: %v", err)
 	}
