@@ -24,39 +24,22 @@ var pageTemplate = template.Must(template.New("page").Parse(pageSource))
 // store is one store on the page.
 type store struct {
 	*Result
-	Color int // of the page's
-	Facts []fact
+	Color int           // of the page's
 	Chart template.HTML // who held the lock
 }
-
-type fact struct{ What, Value string }
 
 // WritePage writes r as a single self-contained page. The charts use the page's
 // colours for text and lines, so that they follow its light and dark modes.
 func (r *Report) WritePage(w io.Writer) error {
 	page := struct {
-		Made, SpreadNote       string
+		Made                   string
+		Table                  []section
 		Stores                 []store
 		Latency, Rates, Deaths template.HTML
-	}{Made: fmt.Sprintf("%s · %s · %d rounds of %v", time.Now().Format("2 January 2006"),
-		r.Host, r.Rounds, r.For), SpreadNote: r.SpreadNote}
+	}{Made: fmt.Sprintf("%s · %s · %d rounds of %v · %d callers", time.Now().Format("2 January 2006"),
+		r.Host, r.Rounds, r.For, r.Callers), Table: r.table()}
 	for i, x := range r.Stores {
-		s := store{Result: x, Color: i % len(colors), Facts: []fact{
-			{"Fencing tokens", x.Fencing.String()},
-			{"Lock ends by", x.EndsBy},
-			{"Waiter order", map[bool]string{true: "FIFO", false: "none"}[x.FIFO]},
-			{"Survives", x.Survives},
-			{"Latency", x.P50.String()},
-			{fmt.Sprintf("Locks/s, %d callers", r.Callers), fmt.Sprintf("%.0f", x.Many)},
-			{"Hand-off", x.HandOff.String()},
-		}}
-		if x.TokenP50 > 0 {
-			s.Facts = append(s.Facts, fact{"Latency with a token", x.TokenP50.String()},
-				fact{"Locks/s with tokens", fmt.Sprintf("%.0f", x.TokenMany)})
-		}
-		if x.Server != "" {
-			s.Facts = append(s.Facts, fact{"Server", x.Server})
-		}
+		s := store{Result: x, Color: i % len(colors)}
 		if len(x.Turns) > 0 {
 			var err error
 			if s.Chart, err = turns(x.Turns, colors[i%len(colors)]); err != nil {
@@ -85,7 +68,7 @@ func (r *Report) WritePage(w io.Writer) error {
 // withTokenRows follows each store with a row for its latency with fencing tokens.
 func withTokenRows(stores []*Result) (rows []*Result) {
 	for _, x := range stores {
-		rows = append(rows, x, &Result{Name: x.Name + "+token", P50: x.TokenP50, P99: x.TokenP99})
+		rows = append(rows, x, &Result{Name: x.Name + tokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
 	}
 	return rows
 }
@@ -121,6 +104,15 @@ func draw(height int, f func(p *charts.Painter) error) (template.HTML, error) {
 	return template.HTML(strings.NewReplacer(replace...).Replace(string(svg))), nil //nolint:gosec // names and numbers of ours
 }
 
+// chartLabel shortens a name, so that the bars have room. Similar names often differ at the end.
+func chartLabel(name string) string {
+	const head, tail = 8, 13
+	if letters := []rune(name); len(letters) > head+1+tail {
+		name = string(letters[:head]) + "…" + string(letters[len(letters)-tail:])
+	}
+	return name
+}
+
 // bars draws two bars for each store.
 func bars(results []*Result, legend []string, of func(*Result) []torture.Seconds) (template.HTML, error) {
 	values := make([][]float64, len(legend))
@@ -130,7 +122,7 @@ func bars(results []*Result, legend []string, of func(*Result) []torture.Seconds
 		if all[0] == 0 {
 			continue // not measured
 		}
-		names = append(names, x.Name+"\u00a0\u00a0") // the browser's font may be wider than the measured one
+		names = append(names, chartLabel(x.Name)+"\u00a0\u00a0") // the browser's font may be wider than the measured one
 		for i, d := range all {
 			values[i] = append(values[i], time.Duration(d).Seconds())
 		}
@@ -155,12 +147,13 @@ func bars(results []*Result, legend []string, of func(*Result) []torture.Seconds
 // rates draws a line for each store: how much more callers get done.
 func rates(results []*Result) (template.HTML, error) {
 	var values [][]float64
-	var names, callers []string
-	for _, x := range results {
-		if len(x.Rates) == 0 {
+	var callers []string
+	var lineColors []charts.Color
+	for i, x := range results {
+		if len(x.Rates) == 0 || x.Err != "" { // a failed store may lack some numbers of callers
 			continue
 		}
-		names, callers = append(names, x.Name), nil
+		lineColors, callers = append(lineColors, colors[i%len(colors)]), nil
 		var line []float64
 		for _, r := range x.Rates {
 			line, callers = append(line, r.PerSecond), append(callers, strconv.Itoa(r.Callers))
@@ -171,11 +164,10 @@ func rates(results []*Result) (template.HTML, error) {
 		return "", nil
 	}
 	o := charts.NewLineChartOptionWithData(values)
-	o.Theme = theme
+	o.Theme = theme.WithSeriesColors(lineColors)
 	o.XAxis.Labels, o.XAxis.LabelFontStyle = callers, text
 	o.YAxis = []charts.YAxisOption{{Min: new(0.0), LabelFontStyle: text}}
-	o.ValueFormatter = func(v float64) string { return fmt.Sprintf("%.0f", v) }
-	o.Legend = charts.LegendOption{SeriesNames: names, FontStyle: text}
+	o.ValueFormatter = formatRate
 	return draw(280, func(p *charts.Painter) error { return p.LineChart(o) })
 }
 

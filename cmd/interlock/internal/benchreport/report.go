@@ -14,13 +14,12 @@ import (
 
 // Report is an [evaluate.Report] as --json and --html show it.
 type Report struct {
-	Host       string         `json:"host"`
-	Rounds     int            `json:"rounds"`
-	For        time.Duration  `json:"-"`
-	Callers    int            `json:"callers"`
-	Stores     []*Result      `json:"stores"`
-	Ties       []evaluate.Tie `json:"within_spread"`
-	SpreadNote string         `json:"-"`
+	Host    string         `json:"host"`
+	Rounds  int            `json:"rounds"`
+	For     time.Duration  `json:"-"`
+	Callers int            `json:"callers"`
+	Stores  []*Result      `json:"stores"`
+	Ties    []evaluate.Tie `json:"within_spread"`
 }
 
 // Result has the measurements and guarantees of one store.
@@ -46,13 +45,15 @@ type Result struct {
 	Err       string          `json:"error,omitempty"`
 	Many      float64         `json:"-"`
 	Turns     []evaluate.Turn `json:"-"`
+
+	opened bool // otherwise the guarantees are not known
 }
 
 // New converts r, and keeps the order of its stores.
 func New(r *evaluate.Report) *Report {
 	type seconds = torture.Seconds
 	b := &Report{Host: r.Host, Rounds: r.Options.Rounds, For: r.Options.For, Callers: r.Options.Callers}
-	b.Ties, b.SpreadNote = append([]evaluate.Tie{}, r.Ties...), r.SpreadNote() // a list in JSON, never null
+	b.Ties = append([]evaluate.Tie{}, r.Ties...) // a list in JSON, never null
 	for _, x := range r.Results {
 		g := x.Guarantees
 		s := &Result{
@@ -61,7 +62,7 @@ func New(r *evaluate.Report) *Report {
 			OneName: x.OneName, Jain: x.Jain, Longest: seconds(x.LongestOne), Turns: r.Turns[x.Name],
 			HandOff: seconds(x.HandOff), Recovery: seconds(x.Recovery),
 			TokenP50: seconds(x.TokenP50), TokenP99: seconds(x.TokenP99), TokenMany: x.TokenMany,
-			Fencing: g.Fencing, EndsBy: g.Ends.String(), FIFO: g.FIFO, Survives: g.Survives.String(),
+			Fencing: g.Fencing, EndsBy: g.Ends.String(), FIFO: g.FIFO, Survives: g.Survives.String(), opened: g.MaxTTL > 0,
 		}
 		if x.Failed != nil {
 			s.Err = x.Failed.Error()

@@ -38,3 +38,29 @@ func TestWritePage_FailedStore_DrawsOnlyWhatWasMeasured(t *testing.T) {
 		t.Errorf("%d charts, want only the latency", n)
 	}
 }
+
+func TestWritePage_SeveralStores_AreColumnsWithMarksForNoise(t *testing.T) {
+	var out strings.Builder
+	expect.OK(t, New(&evaluate.Report{
+		Results: []evaluate.Result{
+			{Name: "dead", Many: 900, Failed: errors.New("gave up")},
+			{Name: "a", Many: 300, TokenMany: 99},
+			{Name: "b", Many: 200, TokenMany: 98},
+			{Name: "<script>", Many: 199, P50: time.Second},
+		},
+		Rates: map[string][]evaluate.Rate{"b": {{Callers: 1, PerSecond: 100}, {Callers: 2, PerSecond: 200}}},
+		Ties: []evaluate.Tie{
+			{Column: "callers/s", A: "<script>", B: "b"}, {Column: "callers/s", A: "a", B: "a+token"}, {Column: "callers/s", A: "a+token", B: "b+token"},
+		},
+	}).WritePage(&out))
+	for part, want := range map[string]int{
+		"<table": 1, `scope="col"`: 4, "<script": 0, "<td><b>": 1, "<abbr": 4,
+		"<td>900</td><td><b>300</b></td>": 1, `against b">≈ 199`: 1, `against b">≈ 99`: 1,
+		"<td>clock":        0, // the guarantees are not known
+		"stroke:var(--s0)": 0, // b's line does not take the colour of the first store
+	} {
+		if got := strings.Count(out.String(), part); got != want {
+			t.Errorf("the page has %q %d times, want %d", part, got, want)
+		}
+	}
+}
