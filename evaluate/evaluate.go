@@ -132,8 +132,9 @@ type Turn struct {
 // are in Result.Failed. Compare leaves no lock behind, and closes no Locker. Options that
 // prolong a lock, such as MinHold, distort the results.
 //
-// Compare gives up on a store that is unavailable for 6 s, and goes on with the others. That
-// store's Result has what was measured until then, and its locks may stay until they expire.
+// Compare gives up on a store that is unavailable for 6 s or refuses its locks, and goes on with
+// the others. That store's Result has what was measured until then, and its locks may stay until
+// they expire.
 func Compare(ctx context.Context, lockers map[string]lock.Locker, o Options) (*Report, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("evaluate: %w: nil context", lock.ErrInvalid)

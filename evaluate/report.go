@@ -34,8 +34,12 @@ func (r *Report) String() string {
 	t = tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(t, "\n\tp50\tp99\t%d callers/s\thand-off\tone name/s\tJain\tlongest wait\trecovery\tTTL\t\n", r.Options.Callers)
 	for _, x := range r.Results {
+		ttl := "-"
+		if x.wasOpen() {
+			ttl = x.TTL.String()
+		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", x.Name, short(x.P50), short(x.P99), count(x.Many), short(x.HandOff),
-			count(x.OneName), ratio(x.Jain), short(x.LongestOne), short(x.Recovery), x.TTL)
+			count(x.OneName), ratio(x.Jain), short(x.LongestOne), short(x.Recovery), ttl)
 	}
 	for _, x := range r.Results {
 		if x.TokenP50 > 0 {

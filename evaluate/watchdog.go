@@ -77,30 +77,33 @@ func probeAll(ctx context.Context, all []*benchmark) {
 	probes.Wait()
 }
 
-// probe returns an error if the Locker or its peer gets no answer from the store.
+// probe returns an error if the Locker or its peer cannot use the store.
 func (b *benchmark) probe(ctx context.Context) error {
 	for client := range b.lockers {
 		if err := b.awaitAnswer(ctx, client); err != nil {
-			return fmt.Errorf("gave up after %v: %w", probeTimeout, err)
+			return err
 		}
 	}
 	return nil
 }
 
-// awaitAnswer takes a refusal for an answer too: the measurements report that without a wait.
-func (b *benchmark) awaitAnswer(ctx context.Context, client int) (outage error) {
+// awaitAnswer waits through an outage, but not after a refusal, such as that of the TTL.
+func (b *benchmark) awaitAnswer(ctx context.Context, client int) error {
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	var outage error
 	for {
 		h, err := b.lockers[client].TryAcquire(limited, b.Prefix+"probe/"+strconv.Itoa(client), lock.TTL(b.result.TTL))
 		switch {
 		case err == nil:
 			_ = h.Release(ctx) // the next probe finds a new outage
 			return nil
-		case limited.Err() != nil:
-			return cmp.Or(outage, err) // an earlier error has the cause
-		case !errors.Is(err, lock.ErrUnavailable):
+		case errors.Is(err, lock.ErrHeld): // by an earlier probe
 			return nil
+		case limited.Err() != nil:
+			return fmt.Errorf("gave up after %v: %w", probeTimeout, cmp.Or(outage, err)) // an earlier error has the cause
+		case !errors.Is(err, lock.ErrUnavailable):
+			return err
 		}
 		outage = err
 		backoff.Sleep(limited, probeInterval/4)

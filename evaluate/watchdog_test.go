@@ -45,6 +45,7 @@ func (f *faultyStores) compare(t *testing.T) (r *Report, took time.Duration) {
 }
 
 func TestCompare_StoreDiesAtAnyTime_IsGivenUpWithinSeconds(t *testing.T) {
+	expect.Slow(t)
 	var healthy time.Duration
 	virtualtime.Test(t, func(t *testing.T) { _, healthy = newFaultyStores(t, "a", "b").compare(t) })
 	for how, die := range map[string]func(*locktest.Locker){
@@ -91,6 +92,19 @@ func TestCompare_SlowStoreOrShortOutage_IsMeasured(t *testing.T) {
 			if x.Failed != nil || x.OneName == 0 || x.Recovery < f.TTL/2 {
 				t.Errorf("%+v", x)
 			}
+		}
+	})
+}
+
+func TestCompare_RefusedTTL_IsReportedWithoutStartingAHolder(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFaultyStores(t, "a")
+		f.TTL = time.Millisecond
+		f.Kill = func(context.Context, string, string, time.Duration) (func() error, error) {
+			return nil, errors.New("the holder did not start")
+		}
+		if r, _ := f.compare(t); !errors.Is(r.Results[0].Failed, lock.ErrInvalid) {
+			t.Error(r)
 		}
 	})
 }
