@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/go-analyze/charts"
 
@@ -110,7 +111,8 @@ func chartLabel(name string) string {
 	if letters := []rune(name); len(letters) > head+1+tail {
 		name = string(letters[:head]) + "…" + string(letters[len(letters)-tail:])
 	}
-	return name
+	// The browser's font may be wider than the measured one.
+	return name + strings.Repeat("\u00a0", 1+utf8.RuneCountInString(name)/4)
 }
 
 // bars draws two bars for each store.
@@ -122,7 +124,7 @@ func bars(results []*Result, legend []string, of func(*Result) []torture.Seconds
 		if all[0] == 0 {
 			continue // not measured
 		}
-		names = append(names, chartLabel(x.Name)+"\u00a0\u00a0") // the browser's font may be wider than the measured one
+		names = append(names, chartLabel(x.Name))
 		for i, d := range all {
 			values[i] = append(values[i], time.Duration(d).Seconds())
 		}
@@ -133,7 +135,7 @@ func bars(results []*Result, legend []string, of func(*Result) []torture.Seconds
 	o := charts.NewBarChartOptionWithData(values)
 	o.Theme, o.Horizontal = theme.WithSeriesColors([]charts.Color{colors[5], colors[7]}), true // no store's, as a rule
 	o.CategoryAxis.Labels, o.CategoryAxis.LabelFontStyle = names, text
-	o.ValueAxis = []charts.ValueAxisOption{{Show: new(false), Min: new(0.0)}}
+	o.ValueAxis = []charts.ValueAxisOption{{Show: new(false), Min: new(0.0), Max: new(slices.Max(slices.Concat(values...)))}}
 	o.Legend = charts.LegendOption{SeriesNames: legend, FontStyle: text}
 	o.Padding = charts.NewBox(8, 8, 60, 8) // the labels of the longest bars
 	for i := range o.SeriesList {
