@@ -20,6 +20,8 @@ require (
 	// 3.5.33 fixes CVE-2026-73500.
 	go.etcd.io/etcd/client/v3 v3.5.33
 	go.uber.org/zap v1.17.0
+	// Only package config links it.
+	go.yaml.in/yaml/v3 v3.0.5
 	// golang.org/x/net requires this version.
 	golang.org/x/sys v0.49.0
 	// 1.83.2 has the fixes for CVE-2026-84303 and CVE-2026-84445.

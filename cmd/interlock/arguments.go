@@ -67,7 +67,7 @@ func passwordInTicket(cmd *cobra.Command, name string) error {
 
 // hasStore reports whether the user or an enclosing run has chosen a store.
 func hasStore(cmd *cobra.Command, name string) bool {
-	return cmd.Flags().Changed("url") || os.Getenv("LOCK_URL") != "" || environ.HasParentURL() || isNested(name)
+	return cmd.Flags().Changed("url") || usesConfig(cmd) || os.Getenv("LOCK_URL") != "" || environ.HasParentURL() || isNested(name)
 }
 
 func isStoreURL(name string) bool {

@@ -41,10 +41,13 @@ within their own spread, and so may be noise.
 Its locks are named bench/..., and are all released. Other users can see a password in
 an argument, but not in LOCK_URL.
 
+With --config, it compares the entries under their names, and each second_url as
+NAME.second_url. An entry that does not open is reported, and left out.
+
 Exit codes:
 
       0  success
-     64  invalid arguments or URL
+     64  invalid arguments, file or URL
      69  a store was unavailable, or a measurement failed`
 
 func newBench(code *int) *cobra.Command {
@@ -59,16 +62,17 @@ func newBench(code *int) *cobra.Command {
 		Example: "  interlock bench --url redis://localhost:6379 --url etcd://localhost:2379 --html report.html",
 		Args:    onlyURLs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			urls = append(urls, args...)
-			if len(urls) == 0 {
-				url, err := storeURL(cmd, "")
-				if err != nil {
-					return err
-				}
-				urls = []string{url}
-				warnOfUnusedSecond(cmd)
+			var targets []benchTarget
+			var err error
+			if usesConfig(cmd) {
+				targets, *code, err = entryTargets(cmd, args)
+			} else {
+				targets, err = urlTargets(cmd, append(urls, args...))
 			}
-			err := compare(cmd.OutOrStdout(), urls, w, page, asJSON)
+			if len(targets) == 0 {
+				return err
+			}
+			err = compare(cmd.OutOrStdout(), targets, w, page, asJSON)
 			if isMisuse(err) {
 				return misuse{cmd, err}
 			}
@@ -82,6 +86,7 @@ func newBench(code *int) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&urls, "url", nil, "store URL, like an argument; may be repeated (default $LOCK_URL)")
+	addConfigFlags(cmd, anyLockers)
 	f.IntVar(&w.Rounds, "rounds", 7, "number of rounds")
 	w.For = 60 * time.Millisecond
 	f.Var((*durationFlag)(&w.For), "for", "duration of each measurement in a round")
@@ -92,7 +97,53 @@ func newBench(code *int) *cobra.Command {
 	return cmd
 }
 
-func compare(out io.Writer, urls []string, w evaluate.Options, html string, asJSON bool) error {
+// benchTarget is a store to measure.
+type benchTarget struct {
+	url      string
+	name     string // in the report; "" for that of its backend
+	position string // in errors
+}
+
+func urlTargets(cmd *cobra.Command, urls []string) (targets []benchTarget, _ error) {
+	if len(urls) == 0 {
+		url, err := storeURL(cmd, "")
+		if err != nil {
+			return nil, err
+		}
+		urls = []string{url}
+		warnOfUnusedSecond(cmd)
+	}
+	for i, url := range urls {
+		targets = append(targets, benchTarget{url: url, position: positionOf(i, urls)})
+	}
+	return targets, nil
+}
+
+// entryTargets reports the entries that do not open, and returns the others' stores. Those of a
+// move are measured one by one, since only the users' own locks may affect a move's tokens.
+func entryTargets(cmd *cobra.Command, args []string) (targets []benchTarget, code int, _ error) {
+	chosen, err := selectEntries(cmd, args...)
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, name := range chosen.names {
+		s, err := chosen.stores(name)
+		if err == nil {
+			err = s.checkEntry(cmd.Context())
+		}
+		if err != nil {
+			code = max(code, notAcquired(report.Text(), cmd, err))
+			continue
+		}
+		targets = append(targets, benchTarget{url: s.url, name: name, position: s.entry.label()})
+		if s.second != "" {
+			targets = append(targets, benchTarget{url: s.second, name: name + ".second_url", position: s.entry.label()})
+		}
+	}
+	return targets, code, nil
+}
+
+func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html string, asJSON bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	page, err := openPage(html)
@@ -104,7 +155,7 @@ func compare(out io.Writer, urls []string, w evaluate.Options, html string, asJS
 	if format.IsTerminal(os.Stderr) {
 		w.Progress = func(what string) { fmt.Fprint(os.Stderr, "\r\x1b[K", what) }
 	}
-	r, err := measure(ctx, urls, w)
+	r, err := measure(ctx, targets, w)
 	w.Progress("")
 	if err != nil {
 		return err
@@ -125,29 +176,30 @@ func compare(out io.Writer, urls []string, w evaluate.Options, html string, asJS
 	return err
 }
 
-// measure opens two Lockers on each store, and returns the results in the order of urls.
-func measure(ctx context.Context, urls []string, o evaluate.Options) (*evaluate.Report, error) {
+// measure opens two Lockers on each store, and returns the results in the order of targets.
+func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*evaluate.Report, error) {
 	var names []string
 	lockers, urlOf := map[string]lock.Locker{}, map[string]string{}
 	o.Peers, o.Servers = map[string]lock.Locker{}, map[string]string{}
-	for i, given := range urls {
-		url, err := withoutParams(given, holdParams...)
+	for _, target := range targets {
+		url, err := withoutParams(target.url, holdParams...)
 		if err != nil {
-			return nil, ofStore(positionOf(i, urls), err)
+			return nil, ofStore(target.position, err)
 		}
 		l, err := openStore(ctx, url)
 		if err != nil {
-			return nil, ofStore(positionOf(i, urls), err)
+			return nil, ofStore(target.position, err)
 		}
 		defer l.Close()
 		peer, err := openStore(ctx, url, lock.Logger(slog.New(slog.DiscardHandler)))
 		if err != nil {
-			return nil, ofStore(positionOf(i, urls), err)
+			return nil, ofStore(target.position, err)
 		}
 		defer peer.Close()
-		name := l.Guarantees().Backend
+		base := cmp.Or(target.name, l.Guarantees().Backend)
+		name := base
 		for n := 2; lockers[name] != nil; n++ {
-			name = fmt.Sprintf("%s-%d", l.Guarantees().Backend, n)
+			name = fmt.Sprintf("%s-%d", base, n)
 		}
 		names, lockers[name], o.Peers[name], urlOf[name] = append(names, name), l, peer, url
 		if server := serverOf(url); server != "" {

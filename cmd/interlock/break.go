@@ -42,7 +42,7 @@ Exit codes:
 
       0  revoked
       1  not held, or not confirmed
-     64  invalid arguments or URL, or unsupported by the store
+     64  invalid arguments, file or URL, or unsupported by the store
      69  store unavailable, or access denied
      75  the holder is not --owner, has changed, or has not released the lock yet`
 

@@ -23,13 +23,14 @@ so that the new store does not repeat a period. Run it when all hosts use both s
 before you drop the old one.
 
 It copies the later record, whichever store has it, under the job's lock. It prints one
-line for each NAME, and is safe to repeat.
+line for each NAME, and is safe to repeat. With --config, the default is the entry's
+copy_records.
 
 The exit code is the highest that applies to a NAME:
 
       0  both stores have the record
       1  neither store has a record
-     64  invalid arguments or URL, no second URL, or a store that keeps no records
+     64  invalid arguments, file or URL, no second URL, or a store that keeps no records
      69  store unavailable, or access denied
      71  the result could not be printed
      75  the job is running (see --wait)`
@@ -49,6 +50,14 @@ func newCopyRecords(code *int) *cobra.Command {
 			if err := o.resolve(cmd); err != nil {
 				return err
 			}
+			if o.entry != nil {
+				if len(names) == 0 {
+					names = o.entry.jobs
+				}
+				if o.second == "" || len(names) == 0 {
+					return fmt.Errorf("%s needs a second_url, and jobs in copy_records or as arguments", o.entry.label())
+				}
+			}
 			if o.second == "" {
 				return misuse{cmd, errors.New("missing second store URL: set LOCK_SECOND_URL, or pass --second-url")}
 			}
@@ -65,14 +74,14 @@ func newCopyRecords(code *int) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
-	o.secondFlag(cmd)
+	o.addFlags(cmd, oneLocker)
 	f.Var(&o.wait, "wait", `how long to wait in all for running jobs and the stores, or "forever" (default: try once)`)
 	f.BoolVar(&o.json, "json", false, "print one JSON object per NAME, and log JSON to standard error")
 	return cmd
 }
 
 func jobNames(cmd *cobra.Command, names []string) error {
-	if len(names) == 0 {
+	if len(names) == 0 && !usesConfig(cmd) {
 		return misuse{cmd, errors.New("missing job name: stores cannot list their records")}
 	}
 	return checkNames(cmd, names)

@@ -37,11 +37,14 @@ prefix as any program's first lock would. Arguments are then the names of jobs, 
 records must be on both stores. Doctor never copies them. Lines marked "-" do not affect
 the exit code. If a job's name is a URL, pass the stores in --url and --second-url.
 
+With --config, doctor checks every entry and its needs, and exits with the highest code.
+An entry with a second_url is a move, whose jobs are those in copy_records.
+
 Exit codes:
 
       0  no problems found
       1  problems found
-     64  invalid arguments or URL
+     64  invalid arguments, file or URL
      69  store unavailable, or access denied`
 
 func newDoctor(code *int) *cobra.Command {
@@ -54,7 +57,11 @@ func newDoctor(code *int) *cobra.Command {
 		Long:  doctorLong,
 		Example: "  interlock doctor\n  interlock doctor redis://10.0.0.5:6379 postgres://db/app\n" +
 			"  interlock doctor --url redis://10.0.0.5:6379 --second-url etcd://10.0.0.6:2379 nightly-report",
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if usesConfig(cmd) {
+				*code, err = examineConfig(cmd, args, asJSON)
+				return err
+			}
 			urls, jobs, err := doctorArgs(cmd, &s, flagURLs, args)
 			if err != nil {
 				return err
@@ -77,7 +84,7 @@ func newDoctor(code *int) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringArrayVar(&flagURLs, "url", nil, "store URL, like an argument; may be repeated (default $LOCK_URL)")
-	s.secondFlag(cmd)
+	s.addFlags(cmd, anyLockers)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print one JSON object per finding")
 	return cmd
 }
@@ -121,6 +128,7 @@ type examined struct {
 	url      string
 	role     string // in a move: "first" or "second"
 	position string // among several stores, such as "URL 2" or "second URL"
+	entry    *entry // whose needs the store must meet; may be nil
 
 	// checkUp sets these.
 	scheme string
@@ -208,6 +216,9 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "lock.Open rejects this URL", Mend: "correct the URL parameter"})
 	} else {
 		defer l.Close()
+		if e.entry != nil {
+			all = e.entry.unmetNeeds(l)
+		}
 	}
 	patient, ok := s.(checkup.Patient)
 	if !ok {

@@ -104,7 +104,7 @@ func refusalText(ctx context.Context, err error, both ...*examined) string {
 
 // checkPair opens both stores as a program would.
 func checkPair(ctx context.Context, first, second *examined) error {
-	s := stores{first.url, second.url}
+	s := stores{url: first.url, second: second.url}
 	l, err := s.connect(checkup.ReadOnly(ctx), noWarnings)
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ Exit codes:
 
       0  removed
       1  no record
-     64  invalid arguments or URL, or unsupported by the store
+     64  invalid arguments, file or URL, or unsupported by the store
      69  store unavailable, or access denied`
 
 func newForget(code *int) *cobra.Command {

@@ -18,7 +18,7 @@ and scans the store in small batches. "interlock status --help" explains the col
 Exit codes:
 
       0  success
-     64  invalid arguments or URL, or unsupported by the store
+     64  invalid arguments, file or URL, or unsupported by the store
      69  store unavailable, or access denied`
 
 func newList(code *int) *cobra.Command {

@@ -13,6 +13,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/period"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/config"
 )
 
 const runLong = `Run acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
@@ -50,9 +51,12 @@ passwords in LOCK_URL: other users can see arguments.
 During a move to another store, the lock is also held on --second-url, else on
 LOCK_SECOND_URL, even beside --url. If both are empty, there is no second store.
 
+With --config, both stores come from the entry --locker of that file, and must meet its
+needs. With the purpose correctness, COMMAND always gets LOCK_TOKEN.
+
 Exit codes are COMMAND's own, 128+n if signal n killed it, or:
 
-     64  invalid arguments or URL
+     64  invalid arguments, file or URL
      69  store unavailable, or access denied; or the period's success was not recorded
      71  operating system error
      75  lock held by another owner, or ticket in use (see --conflict-exit-code)
@@ -122,7 +126,7 @@ func newRun(code *int) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL, else file://)")
-	o.secondFlag(cmd)
+	o.addFlags(cmd, oneLocker)
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
 	f.Var(&o.scheduled, "scheduled", "with --once-per: run the period that contains this time (default now)")
@@ -245,6 +249,8 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 		return errors.New("--start-within requires --once-per; to limit the wait for a lock, use --wait")
 	case !given("once-per") && given("lock"):
 		return errors.New("--lock requires --once-per; to hold two locks without it: interlock run A -- interlock run B -- COMMAND")
+	case o.entry != nil && o.entry.purpose == config.Correctness && (o.shared || o.slots != 1):
+		return fmt.Errorf("%s is for correctness, but --shared and --slots give no fencing token: use an entry for efficiency", o.entry.label())
 	case o.skipIfDone > 0 && o.slots != 1:
 		return errors.New("--skip-if-done requires an exclusive lock: remove --slots")
 	case o.skipIfDone > 0 && o.minHold > 0:
@@ -259,7 +265,7 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 func (o *runOptions) source() (lockSource, error) {
 	switch {
 	case o.ticket != "" && o.second != "":
-		return nil, errTicketInMove
+		return nil, o.ticketInMove()
 	case o.ticket != "":
 		return &ticketSource{runOptions: o}, nil
 	case o.period.IsSet():

@@ -91,7 +91,7 @@ func (o *runOptions) run(cmd *cobra.Command, s lockSource, argv []string) int {
 
 	token, _ := h.Token()
 	r.Note("acquired", "name", h.Name(), "token", int64(token), "ttl", h.TTL().String())
-	env, cleanup := environ.ForCommand(h, environ.Stores{URL: o.url, Second: o.second, Export: o.exportURL})
+	env, cleanup := environ.ForCommand(h, environ.Stores{URL: o.url, Second: o.second, Export: o.exportURL, FromEntry: o.entry != nil})
 	j := supervise.Job{
 		Locks: append(lock.Handles{h}, g.others...), OncePer: o.period.IsSet(),
 		Argv: argv, Env: append(env, g.env...), Grace: supervise.Grace(h, locker), MaxHold: o.maxHold,

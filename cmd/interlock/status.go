@@ -42,7 +42,7 @@ Exit codes:
       1  not held
       2  with --overdue: the job is overdue, has never succeeded, or its record is
          more than a minute in the future or not a time of this schedule
-     64  invalid arguments or URL, or unsupported by the store
+     64  invalid arguments, file or URL, or unsupported by the store
      69  store unavailable, or access denied`
 
 type statusFlags struct {

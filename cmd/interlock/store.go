@@ -73,14 +73,21 @@ func withoutParams(url string, names ...string) (string, error) {
 type stores struct {
 	url    string // tokens come from it
 	second string // "" unless locks are moving
+	entry  *entry // nil without --config
 }
 
-func (s *stores) secondFlag(cmd *cobra.Command) {
+// addFlags adds the flags that follow --url.
+func (s *stores) addFlags(cmd *cobra.Command, lockerHelp string) {
 	cmd.Flags().Var(&singleURL{url: &s.second}, "second-url", "the other store during a move (default $LOCK_SECOND_URL)")
+	addConfigFlags(cmd, lockerHelp)
 }
 
-// resolve completes the flags from the environment.
+// resolve completes the flags from --config or the environment.
 func (s *stores) resolve(cmd *cobra.Command) (err error) {
+	if usesConfig(cmd) {
+		*s, err = configuredStores(cmd)
+		return err
+	}
 	s.url, err = storeURL(cmd, s.url)
 	if errors.Is(err, errNoStore) && environ.GivenSecond(s.second) != "" { // run must not fall back to a file lock
 		return misuse{cmd, errors.New("there is a second store URL, but no first: set LOCK_URL, or pass --url; put a URL in quotes if it has an '&'")}
@@ -108,16 +115,28 @@ func (s stores) connect(ctx context.Context, opts ...lock.SetupOption) (lock.Loc
 	return s.dial(ctx, opts...)
 }
 
-// dial is lock.Open with a timeout. It prints the stores' warnings, unless opts have another
-// Logger.
-func (s stores) dial(ctx context.Context, opts ...lock.SetupOption) (lock.Locker, error) {
+// dial is lock.Open with a timeout, and checks the entry's needs. It prints the stores' warnings,
+// unless opts have another Logger.
+func (s stores) dial(ctx context.Context, opts ...lock.SetupOption) (l lock.Locker, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	opts = append([]lock.SetupOption{lock.Logger(report.Text().Logger())}, opts...)
 	if s.second == "" {
-		return lock.Open(ctx, s.url, opts...)
+		l, err = lock.Open(ctx, s.url, opts...)
+	} else {
+		l, err = optional.OpenBoth(ctx, s.url, s.second, opts...)
 	}
-	return optional.OpenBoth(ctx, s.url, s.second, opts...)
+	if s.entry == nil {
+		return l, err
+	}
+	if err != nil {
+		return nil, ofStore(s.entry.label(), err)
+	}
+	if err := s.entry.checkNeeds(l); err != nil {
+		_ = l.Close() // it has no locks
+		return nil, err
+	}
+	return l, nil
 }
 
 // without is withoutParams for both URLs.

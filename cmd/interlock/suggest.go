@@ -26,6 +26,13 @@ func (c correctable) Error() string { return c.text + ": " + c.command }
 
 // suggest returns a subcommand for the stores of s. args are quoted already.
 func (s stores) suggest(subcommand, args string) string {
+	if s.entry != nil {
+		flags := " --config " + format.Quote(s.entry.path)
+		if s.entry.name != "" {
+			flags += " --locker " + format.Quote(s.entry.name)
+		}
+		return "interlock " + subcommand + flags + " " + args
+	}
 	return "interlock " + subcommand + urlFlag("--url", s.url, "URL") + urlFlag("--second-url", s.second, "SECOND_URL") + " " + args
 }
 
@@ -43,17 +50,22 @@ func urlFlag(flag, url, variable string) string {
 
 // typedStores returns the stores in cmd's flags. A suggested command inherits those of the environment.
 func typedStores(cmd *cobra.Command) stores {
-	typed := func(name string) string {
-		if !cmd.Flags().Changed(name) {
-			return ""
-		}
-		value := cmd.Flag(name).Value
-		if list, ok := value.(pflag.SliceValue); ok {
-			return list.GetSlice()[0]
-		}
-		return value.String()
+	if usesConfig(cmd) {
+		return stores{entry: &entry{path: redact.Name(typedValue(cmd, "config")), name: redact.Name(typedValue(cmd, "locker"))}}
 	}
-	return stores{typed("url"), typed("second-url")}
+	return stores{url: typedValue(cmd, "url"), second: typedValue(cmd, "second-url")}
+}
+
+// typedValue returns a flag's value, the first if it has several, or "".
+func typedValue(cmd *cobra.Command, flag string) string {
+	if !cmd.Flags().Changed(flag) {
+		return ""
+	}
+	value := cmd.Flag(flag).Value
+	if list, ok := value.(pflag.SliceValue); ok {
+		return list.GetSlice()[0]
+	}
+	return value.String()
 }
 
 // checkDashes refuses the arguments of a run whose COMMAND has no "--" before it. It must come

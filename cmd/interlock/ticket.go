@@ -13,10 +13,17 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 )
 
-var errTicketInMove = correctable{
-	`tickets do not work during a move, and --second-url or LOCK_SECOND_URL is set: put the steps under one "interlock run"; ` +
-		`to finish a ticket from before the move, name only the store that issued it, as in`,
-	`LOCK_SECOND_URL= interlock release --url "${OLD_URL:?}" "$TICKET"`,
+// ticketInMove returns the error for a ticket on two stores.
+func (s stores) ticketInMove() error {
+	cause := "--second-url or LOCK_SECOND_URL is set"
+	if s.entry != nil {
+		cause = s.entry.label() + " has a second_url"
+	}
+	return correctable{
+		`tickets do not work during a move, and ` + cause + `: put the steps under one "interlock run"; ` +
+			`to finish a ticket from before the move, name only the store that issued it, as in`,
+		`LOCK_SECOND_URL= interlock release --url "${OLD_URL:?}" "$TICKET"`,
+	}
 }
 
 // resume returns the ticket's lock. With --wait it waits while the ticket is in use.
@@ -47,7 +54,7 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 			return err
 		}
 		if o.second != "" {
-			return misuse{cmd, errTicketInMove}
+			return misuse{cmd, o.ticketInMove()}
 		}
 		if cmd.Flag("for") != nil && o.lasts <= 0 {
 			return misuse{cmd, errors.New("--for must say how long the lock lasts unless it is released, as in --for 1h")}
@@ -65,6 +72,7 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 	cmd.Flags().SortFlags = false
 	cmd.Flags().Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
 	cmd.Flags().Var(&singleURL{url: &o.second}, "second-url", "must be empty: tickets do not work during a move (default $LOCK_SECOND_URL)")
+	addConfigFlags(cmd, oneLocker)
 	return cmd
 }
 
@@ -160,7 +168,7 @@ killed, the ticket stays in use for one TTL, which the default of --wait covers.
 Exit codes:
 
       0  success
-     64  invalid arguments or URL; the ticket is empty, damaged or for another store
+     64  invalid arguments, file or URL; the ticket is empty, damaged or for another store
      69  store unavailable, or access denied
      75  the ticket is still in use
      79  the ticket is stale: its lock has expired, or was released or broken`

@@ -38,7 +38,7 @@ Exit codes:
 
       0  no violation
       1  violations found
-     64  invalid arguments or URL
+     64  invalid arguments, file or URL
      69  store unavailable, or access denied`
 
 func newTorture(code *int) *cobra.Command {
@@ -52,20 +52,17 @@ func newTorture(code *int) *cobra.Command {
 		Example: "  interlock torture --url redis://localhost:6379 --for 1m --html history.html",
 		Args:    onlyURLs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case len(args) > 1, len(args) == 1 && cmd.Flags().Changed("url"):
-				return misuse{cmd, errors.New("torture tests one store at a time")}
-			case len(args) == 1:
-				o.URL = args[0]
-			case o.URL == "":
-				warnOfUnusedSecond(cmd)
-			}
-			typed := stores{url: o.URL}
-			var err error
-			if o.URL, err = storeURL(cmd, o.URL); err != nil {
+			s, typed, err := tortureStore(cmd, o.URL, args)
+			if err != nil {
 				return err
 			}
-			if o.URL, err = withoutParams(o.URL, holdParams...); err != nil {
+			if s.entry != nil {
+				if err := s.checkEntry(cmd.Context()); err != nil {
+					*code = notAcquired(report.Text(), cmd, err)
+					return nil
+				}
+			}
+			if o.URL, err = withoutParams(s.url, holdParams...); err != nil {
 				return err
 			}
 			stores{url: o.URL}.warnOfMemory(report.Text())
@@ -118,6 +115,7 @@ func newTorture(code *int) *cobra.Command {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.Var(&singleURL{url: &o.URL}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
+	addConfigFlags(cmd, oneLocker)
 	o.For = time.Minute
 	f.Var((*durationFlag)(&o.For), "for", "how long to run")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the fault schedule (default random)")
@@ -125,6 +123,26 @@ func newTorture(code *int) *cobra.Command {
 	f.StringVar(&page, "html", "", "write an HTML timeline to this file")
 	f.BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
+}
+
+// tortureStore returns the store to test, and how a suggested command names it.
+func tortureStore(cmd *cobra.Command, url string, args []string) (s, typed stores, err error) {
+	switch {
+	case usesConfig(cmd):
+		s, err = configuredStores(cmd, args...)
+		if s.second != "" {
+			report.Text().Warn("second-url", "warning: torture tests one store, and leaves out second_url; to test that store, pass it in --url")
+		}
+		return s, s, err
+	case len(args) > 1, len(args) == 1 && cmd.Flags().Changed("url"):
+		return s, typed, misuse{cmd, errors.New("torture tests one store at a time")}
+	case len(args) == 1:
+		url = args[0]
+	case url == "":
+		warnOfUnusedSecond(cmd)
+	}
+	s.url, err = storeURL(cmd, url)
+	return s, stores{url: url}, err
 }
 
 // again returns the command that repeats the run. It shows no password.

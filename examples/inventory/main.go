@@ -18,7 +18,6 @@ import (
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/config"
@@ -103,28 +102,9 @@ func dispatch(ctx context.Context, out io.Writer, service *Service, args []strin
 }
 
 func openLocks(ctx context.Context, path string, opts ...lock.SetupOption) (*config.Set, error) {
-	file, err := os.Open(path) //nolint:gosec // the operator names the file
+	c, err := config.Load(path)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
-	c, err := readConfig(file)
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", path, err)
-	}
 	return c.Open(ctx, opts...)
-}
-
-// readConfig reads YAML or JSON, and refuses unknown and repeated keys.
-func readConfig(r io.Reader) (config.Config, error) {
-	var c config.Config
-	decoder := yaml.NewDecoder(r)
-	decoder.KnownFields(true)
-	if err := decoder.Decode(&c); err != nil && !errors.Is(err, io.EOF) { // Open refuses an empty file
-		return c, err
-	}
-	if err := decoder.Decode(new(any)); !errors.Is(err, io.EOF) {
-		return c, errors.New(`text after the end of the configuration: look for a stray "}" or "---"`)
-	}
-	return c, nil
 }

@@ -21,10 +21,11 @@ import (
 )
 
 const (
-	secondURLEnv = "LOCK_SECOND_URL"
-	parentURLEnv = "INTERLOCK_PARENT_URL"
-	parentKeyEnv = "INTERLOCK_PARENT_KEY_FILE"
-	hiddenURLEnv = "INTERLOCK_URL_HIDDEN" // set if parentURLEnv stands for LOCK_URL
+	secondURLEnv   = "LOCK_SECOND_URL"
+	parentURLEnv   = "INTERLOCK_PARENT_URL"
+	parentKeyEnv   = "INTERLOCK_PARENT_KEY_FILE"
+	hiddenURLEnv   = "INTERLOCK_URL_HIDDEN"       // set if parentURLEnv stands for LOCK_URL
+	entrySecondEnv = "INTERLOCK_ENTRY_SECOND_URL" // repeats a LOCK_SECOND_URL that comes from --config
 )
 
 // hiddenSecond begins a LOCK_SECOND_URL that is encrypted. The ciphertext, a slash and the
@@ -34,16 +35,17 @@ const hiddenSecond = "hidden-without-export-url://"
 
 // Stores are the stores that a run passes on.
 type Stores struct {
-	URL    string
-	Second string // "" unless locks are moving
-	Export bool   // --export-url
+	URL       string
+	Second    string // "" unless locks are moving
+	Export    bool   // --export-url
+	FromEntry bool   // --config
 }
 
 // ForCommand returns COMMAND's environment. Call cleanup when COMMAND has ended.
 func ForCommand(h *lock.Handle, s Stores) (env []string, cleanup func()) {
 	env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", secondURLEnv, parentURLEnv, parentKeyEnv, hiddenURLEnv}, name)
+		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", secondURLEnv, parentURLEnv, parentKeyEnv, hiddenURLEnv, entrySecondEnv}, name)
 	})
 	env = append(env, "LOCK_NAME="+h.Name(), "LOCK_SLOT="+strconv.Itoa(h.Slot()))
 	if token, ok := h.Token(); ok {
@@ -86,8 +88,10 @@ func (s Stores) firstVariables() (env []string, cleanup func()) {
 // secondVariables passes the second store on.
 func (s Stores) secondVariables() (env []string, cleanup func()) {
 	url, cleanup := s.Second, func() {}
-	if outer := GivenSecond(""); outer != "" && !s.Export && s.overridesVariable() {
+	fromEntry := s.FromEntry
+	if outer := GivenSecond(""); (outer != "" || s.FromEntry) && !s.Export && s.overridesVariable() {
 		url = outer // LOCK_URL outlasts this run's flags, so its partner must too
+		fromEntry = false
 	}
 	if url == "" {
 		if _, set := os.LookupEnv(secondURLEnv); !set {
@@ -98,7 +102,10 @@ func (s Stores) secondVariables() (env []string, cleanup func()) {
 		text, path, cleanup = encrypt(url)
 		url = hiddenSecond + text + "/" + path
 	}
-	return []string{secondURLEnv + "=" + url}, cleanup
+	if url != "" && (fromEntry || IsSecondFromEntry()) {
+		env = append(env, entrySecondEnv+"="+url)
+	}
+	return append(env, secondURLEnv+"="+url), cleanup
 }
 
 // overridesVariable reports whether --url differs from a LOCK_URL, which may be hidden.
@@ -125,6 +132,22 @@ func RevealSecond(url string) (string, error) {
 		return "", fmt.Errorf("cannot read the second store of the enclosing run (%w): set LOCK_SECOND_URL, or pass --export-url to that run", err)
 	}
 	return url, nil
+}
+
+// Reveal returns a variable's value, also if an enclosing run has hidden it.
+func Reveal(name string) (string, error) {
+	value := os.Getenv(name)
+	if name == "LOCK_URL" && value == "" && IsURLHidden() {
+		return ParentURL()
+	}
+	return RevealSecond(value)
+}
+
+// IsSecondFromEntry reports whether an enclosing run has set LOCK_SECOND_URL from its --config.
+// The variable then says nothing about other entries.
+func IsSecondFromEntry() bool {
+	url := os.Getenv(secondURLEnv)
+	return url != "" && url == os.Getenv(entrySecondEnv)
 }
 
 // IsURLHidden reports whether an enclosing run has removed a LOCK_URL that has a password.

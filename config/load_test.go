@@ -1,0 +1,140 @@
+package config_test
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/config"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+)
+
+const (
+	yamlConfig = "lockers:\n  stock:\n    url: memory://a\n    purpose: correctness\n    fencing: volatile\n"
+	jsonEntry  = `{"url": "memory://a", "purpose": "correctness", "fencing": "volatile"}`
+	jsonConfig = "{\n\t\"lockers\": {\n\t\t\"stock\": " + jsonEntry + "\n\t}\n}\n"
+)
+
+func load(t *testing.T, text string) (config.Config, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "locks")
+	expect.OK(t, os.WriteFile(path, []byte(text), 0o600))
+	return config.Load(path)
+}
+
+func TestLoad_AsEditorsSaveIt(t *testing.T) {
+	want := map[string]config.Entry{"stock": {URL: "memory://a", Purpose: config.Correctness, Fencing: lock.FencingVolatile}}
+	for _, text := range []string{
+		yamlConfig, "---\n" + yamlConfig, yamlConfig + "---\n# end\n", yamlConfig + "    second_url:\n",
+		jsonConfig, "\t" + strings.ReplaceAll(jsonConfig, "/", `\/`), strings.Replace(jsonConfig, `"}`, `",}`, 1),
+		"x-a: &a {url: b, fencing: volatile}\nx-b: &b {purpose: Correctness, fencing: durable}\nlockers:\n  stock:\n    <<: [*a, *b]\n    url: >\n      memory://a\n",
+	} {
+		wide := strings.Join(strings.Split(text, ""), "\x00")
+		for _, saved := range []string{
+			text, "\ufeff" + text, strings.ReplaceAll(text, "\n", "\r\n"), strings.TrimSpace(text), text + "\n\n",
+			"\xff\xfe" + wide + "\x00", "\xfe\xff\x00" + wide,
+		} {
+			if c, err := load(t, saved); err != nil || !maps.Equal(c.Lockers, want) {
+				t.Errorf("%q: got %v, %v", saved, c, err)
+			}
+		}
+	}
+}
+
+func TestLoad_VariablesInEveryKindOfValue(t *testing.T) {
+	t.Setenv("YES", "true")
+	t.Setenv("EMPTY", "")
+	c, err := load(t, `{"lockers": {"\ud83d\udd12": {"url": "memory://${YES}", "second_url": "${EMPTY:-}", "purpose": "${EMPTY:-correctness}",
+		"fencing": "${EMPTY:-durable}", "records": "${YES}", "slots": "${EMPTY:-}", "leader": true, "ttls": ["${EMPTY:-5s}", "1m"], "copy_records": "${YES}, b"}}}`)
+	want := config.Entry{
+		URL: "memory://true", Purpose: config.Correctness, Fencing: lock.FencingDurable,
+		Records: true, Leader: true, TTLs: config.List{"5s", "1m"}, CopyRecords: config.List{"true, b"},
+	}
+	if err != nil || c.Lockers["\U0001F512"] != want {
+		t.Errorf("got %v, %v", c, err)
+	}
+}
+
+func TestLoad_Mistake_NamesLineAndNoSecret(t *testing.T) {
+	t.Setenv("PW", "hunter2")
+	t.Setenv("EMPTY", "")
+	t.Setenv("BLANK", " ")
+	var bomb strings.Builder
+	bomb.WriteString("x-0: &a0 {url: a}\n")
+	for i := range 40 {
+		fmt.Fprintf(&bomb, "x-%d: &a%[1]d {<<: [*a%d, *a%[2]d]}\n", i+1, i)
+	}
+	for _, c := range []struct{ text, want string }{
+		{"", "no lockers"},
+		{"lockers:\n", "no lockers"},
+		{yamlConfig + "    ttl: 10s\n", `line 6: unknown key "ttl": it belongs in the URL`},
+		{yamlConfig + "    prefix: shop\n", `unknown key "prefix"`},
+		{yamlConfig + "    min_hold:\n", `unknown key "min_hold"`},
+		{yamlConfig + "    secondUrl: a\n", `did you mean "second_url"?`},
+		{yamlConfig + "    url: memory://b\n", `line 6: repeated key "url" (first on line 3)`},
+		{yamlConfig + "  stock:\n    url: memory://b\n", `repeated key "stock"`},
+		{yamlConfig + "  ttl: 10s\n", "line 6"}, // taken for an entry named ttl
+		{yamlConfig + "reports:\n  url: memory://b\n", `unknown key "reports"`},
+		{yamlConfig + "    reports:\n      url: memory://b\n", `unknown key "reports"`},
+		{yamlConfig + "x-note: a\n", `unknown key "x-note"`},
+		{yamlConfig + yamlConfig, `repeated key "lockers"`},
+		{yamlConfig + "---\n" + yamlConfig, "line 6: text after the end"},
+		{strings.Replace(yamlConfig, "lockers", "locker", 1), `unknown key "locker": did you mean "lockers"?`},
+		{strings.Replace(yamlConfig, "fencing", "fenceing", 1), `unknown key "fenceing": did you mean "fencing"?`},
+
+		{strings.Replace(jsonConfig, "fencing", "ttl", 1), `line 3: unknown key "ttl"`},
+		{`{"lockers": {"stock": {"url": "memory://a", "prefix": "shop"}}}`, `unknown key "prefix"`},
+		{`{"lockers": {"stock": {"url": "memory://a", "min_hold": null}}}`, `unknown key "min_hold"`},
+		{`{"lockers": {"stock": {"url": "memory://a", "url": "memory://b"}}}`, `repeated key "url"`},
+		{`{"lockers": {"stock": ` + jsonEntry + `, "stock": ` + jsonEntry + `}}`, `repeated key "stock"`},
+		{`{"lockers": {"stock": ` + jsonEntry + `}, "reports": ` + jsonEntry + `}`, `unknown key "reports"`},
+		{`{"locker": {"stock": ` + jsonEntry + `}}`, `unknown key "locker"`},
+		{jsonConfig + `, "reports": ` + jsonEntry + `}`, "text after the end"},
+
+		{yamlConfig + "    second_url: ${EMPTY}\n", `line 6: locker "stock": second_url: the variable EMPTY is unset or empty`},
+		{yamlConfig + "    second_url: ${BLANK}\n", "only white space"},
+		{yamlConfig + "    second_url: redis://:${hunter2@h\n", "malformed variable"},
+		{yamlConfig + "    second_url: redis://:${PW-hunter2}@h\n", "malformed variable"},
+		{yamlConfig + "    second_url: *hunter2\n", "no anchor"},
+		{yamlConfig + "    second_url: !env hunter2\n", "line 6: tags"},
+		{yamlConfig + "    second_url: [hunter2]\n", "single value"},
+		{yamlConfig + "    records: ${PW}\n", "true or false"},
+		{yamlConfig + "    ttls: ${PW}\n", "durations"},
+		{yamlConfig + "    ttls: [${PW}]\n", "in quotes"},
+		{yamlConfig + "      second_url:redis://:hunter2@h\n", "line 5"},
+		{"lockers: {a: {url: redis://:a,hunter2,hunter2@h}}", "line 1: unknown key"},
+		{"lockers: {a: {purpose: hunter2}}", "expected efficiency"},
+
+		{yamlConfig + "# caf\xe9\n", "line 6: unknown encoding"},
+		{yamlConfig + strings.Repeat("#", 1<<20), "1 MB"},
+		{bomb.String() + "lockers: {a: *a40}", "too many aliases"},
+		{"lockers: &a {<<: *a}", "too many aliases"},
+	} {
+		_, err := load(t, c.text)
+		if text := fmt.Sprint(err); !errors.Is(err, lock.ErrInvalid) || !strings.Contains(text, c.want) || strings.Contains(text, "hunter2") {
+			t.Errorf("got %v, want an error with %q, for:\n%.300s", err, c.want, c.text)
+		}
+	}
+}
+
+func TestLoad_NoFile(t *testing.T) {
+	if _, err := config.Load(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v, want ErrNotExist", err)
+	}
+	paths := []string{"", t.TempDir(), "redis://:hunter2@h"}
+	if runtime.GOOS != "windows" {
+		paths = append(paths, "/dev/zero")
+	}
+	for _, path := range paths {
+		if _, err := config.Load(path); !errors.Is(err, lock.ErrInvalid) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: got %v", path, err)
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package configfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+const (
+	maxFileSize     = 1 << 20
+	maxExpandedSize = 2 * maxFileSize // with each alias replaced by its value
+	maxDepth        = 100
+)
+
+var errNoLockers = errors.New(`no lockers: expected the key "lockers", with an entry below it`)
+
+// parseDocument returns the only document in data. Its aliases are safe to follow.
+func parseDocument(data []byte) (*yaml.Node, error) {
+	if len(data) > maxFileSize {
+		return nil, errors.New("larger than the maximum of 1 MB")
+	}
+	data, err := toUTF8(data)
+	if err != nil {
+		return nil, err
+	}
+	if json.Valid(data) { // package yaml refuses some JSON, such as \/ and surrogate pairs
+		r := jsonReader{decoder: json.NewDecoder(bytes.NewReader(data)), data: data, line: 1}
+		r.decoder.UseNumber()
+		return r.node(), nil
+	}
+	root, err := parseYAML(data)
+	if err != nil {
+		return nil, err
+	}
+	budget := maxExpandedSize
+	return root, checkNodes(root, 0, &budget)
+}
+
+// toUTF8 removes a byte order mark, and decodes the UTF-16 that Windows PowerShell writes.
+func toUTF8(data []byte) ([]byte, error) {
+	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
+		if len(data) > 0 && len(data)%2 == 0 && order.Uint16(data) == '\uFEFF' {
+			units := make([]uint16, len(data)/2)
+			for i := range units {
+				units[i] = order.Uint16(data[2*i:])
+			}
+			data = []byte(string(utf16.Decode(units)))
+		}
+	}
+	n := 0
+	for line := range bytes.Lines(data) {
+		n++
+		if !utf8.Valid(line) || bytes.Contains(line, []byte{0}) {
+			return nil, fmt.Errorf("line %d: unknown encoding: save the file as UTF-8", n)
+		}
+	}
+	return bytes.TrimLeft(data, "\uFEFF"), nil
+}
+
+func parseYAML(data []byte) (root *yaml.Node, _ error) {
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	for {
+		var document yaml.Node
+		switch err := decoder.Decode(&document); {
+		case errors.Is(err, io.EOF) && root == nil:
+			return nil, errNoLockers
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil && root != nil:
+			return nil, fmt.Errorf(`text after the end of the configuration: look for a stray "}" or wrong indentation (%w)`, syntaxError(err))
+		case err != nil:
+			return nil, syntaxError(err)
+		case isNull(document.Content[0]): // as after a final "---"
+		case root != nil:
+			return nil, errorAt(&document, `text after the end of the configuration: remove the "---"`)
+		default:
+			root = document.Content[0]
+		}
+	}
+}
+
+// syntaxError adds advice to an error of package yaml. While that decodes into a Node, it quotes
+// the file only for an unknown anchor.
+func syntaxError(err error) error {
+	text := strings.TrimPrefix(err.Error(), "yaml: ")
+	switch {
+	case strings.Contains(text, "unknown anchor"):
+		text = "an alias has no anchor before it; put a value in quotes if it begins with '*'"
+	case strings.Contains(text, "expected ','"):
+		text += "; inside [ ] and { }, put URLs and variables in quotes"
+	case strings.Contains(text, "cannot start any token"):
+		text += "; indent with spaces, not tabs, and put a value in quotes if it begins with a symbol"
+	}
+	return errors.New(text)
+}
+
+// checkNodes refuses runaway aliases, and tags such as !secret, which package yaml would ignore.
+func checkNodes(n *yaml.Node, depth int, budget *int) error {
+	n = resolve(n)
+	*budget -= 1 + len(n.Value)
+	if *budget < 0 || depth > maxDepth {
+		return errorAt(n, "too many aliases, or nested too deeply")
+	}
+	if n.Style&yaml.TaggedStyle != 0 && (!strings.HasPrefix(n.Tag, "!!") || n.Tag == "!!binary") {
+		return errorAt(n, "tags are not supported: write a variable as ${NAME}")
+	}
+	for _, child := range n.Content {
+		if err := checkNodes(child, depth+1, budget); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// jsonReader turns valid JSON into Nodes, which keep lines and repeated keys.
+type jsonReader struct {
+	decoder *json.Decoder
+	data    []byte
+	line    int
+	offset  int64 // up to which lines are counted
+}
+
+func (r *jsonReader) node() *yaml.Node {
+	token, _ := r.decoder.Token()
+	end := r.decoder.InputOffset()
+	r.line += bytes.Count(r.data[r.offset:end], []byte("\n"))
+	r.offset = end
+	n := &yaml.Node{Kind: yaml.ScalarNode, Line: r.line}
+	switch token {
+	case nil:
+		n.Tag = "!!null"
+		return n
+	case json.Delim('{'):
+		n.Kind = yaml.MappingNode
+	case json.Delim('['):
+		n.Kind = yaml.SequenceNode
+	default:
+		n.Value = fmt.Sprint(token)
+		return n
+	}
+	for r.decoder.More() {
+		n.Content = append(n.Content, r.node())
+	}
+	_, _ = r.decoder.Token() // the closing bracket
+	return n
+}
+
+func resolve(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
+
+func errorAt(n *yaml.Node, format string, args ...any) error {
+	return fmt.Errorf("line %d: %w", n.Line, fmt.Errorf(format, args...))
+}
