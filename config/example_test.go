@@ -11,6 +11,26 @@ import (
 	_ "github.com/interlock-go/lock/memory"
 )
 
+// The file has one entry, whose url is ${REPORTS_URL:-memory://reports}?ttl=15s.
+func ExampleLoad() {
+	c, err := config.Load("testdata/locks.yaml")
+	if err != nil {
+		log.Fatal(err)
+	}
+	set, err := c.Open(context.Background())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer set.Close()
+	reports, err := set.Locker("reports")
+	if err != nil {
+		log.Print(err)
+		return
+	}
+	fmt.Println(reports.Guarantees().Backend)
+	// Output: memory
+}
+
 // The configuration of a service says what each of its locks is for. Here it
 // contradicts itself, and the service does not start.
 func ExampleConfig_Open() {

@@ -53,8 +53,8 @@ var importsOf = map[string]string{
 	"storetest": "github.com/interlock-go/lock/storetest", "evaluate": "github.com/interlock-go/lock/evaluate", "locktest": "github.com/interlock-go/lock/locktest",
 	"atomic": "sync/atomic", "sync": "sync", "json": "encoding/json", "config": "github.com/interlock-go/lock/config",
 	"clientv3": "go.etcd.io/etcd/client/v3", "concurrency": "go.etcd.io/etcd/client/v3/concurrency", "zk": "github.com/go-zookeeper/zk",
-	"sqltable": "github.com/interlock-go/lock/sqltable", "yaml": "go.yaml.in/yaml/v3",
-	"pgxpool": "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
+	"sqltable": "github.com/interlock-go/lock/sqltable",
+	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
 }
 
 // TestGoCompiles compiles the Go of all pages.

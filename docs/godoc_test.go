@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -52,12 +51,4 @@ func typeComment(t *testing.T, path, name string) string {
 	}
 	t.Fatalf("%s declares no type %s", path, name)
 	return ""
-}
-
-// The tests of the inventory example run this loader on wrong keys.
-func TestConfigLoader_IsTheTestedOne(t *testing.T) {
-	loader := regexp.MustCompile(`(?ms)^func readConfig\(.*?^}`).FindString(read(t, "../examples/inventory/main.go"))
-	if loader == "" || !strings.Contains(read(t, "config.md"), loader) {
-		t.Errorf("config.md does not show readConfig of the inventory example:\n%s", loader)
-	}
 }

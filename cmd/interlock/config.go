@@ -35,8 +35,8 @@ func (e *entry) label() string { return fmt.Sprintf("locker %q", e.name) }
 
 // The help of --locker.
 const (
-	oneLocker  = "`name` of the entry in --config (required if there are several)"
-	anyLockers = "`name` of an entry in --config; may be repeated (default all)"
+	oneLocker  = "name of the `entry` in --config (required if there are several)"
+	anyLockers = "name of an `entry` in --config; may be repeated (default all)"
 )
 
 func addConfigFlags(cmd *cobra.Command, lockerHelp string) {

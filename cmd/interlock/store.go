@@ -26,6 +26,9 @@ var errNoStore = errors.New("missing store URL")
 func storeURL(cmd *cobra.Command, url string) (string, error) {
 	source, given := "--url", url != "" || cmd.Flags().Changed("url")
 	if !given {
+		if environ.IsURLUnused() {
+			return "", misuse{cmd, errors.New("the enclosing run has another store in its --config than LOCK_URL: pass --config or --url here too")}
+		}
 		source = "LOCK_URL"
 		url, given = os.LookupEnv(source)
 	}

@@ -35,7 +35,7 @@ func (env Env) expand(text string) (string, error) {
 		before, after, next := strings.Join(literals[:i+1], ""), strings.Join(literals[i+1:], ""), literals[i+1]
 		_, address, isURL := strings.Cut(result, "://")
 		inLogin := isURL && strings.Contains(after, "@")
-		inValue := strings.Contains(address, "?") && strings.LastIndex(before, "=") > strings.LastIndex(before, "&")
+		inValue := strings.Contains(address, "?") && strings.LastIndex(before, "=") > strings.LastIndexAny(before, "&@")
 		switch {
 		case inLogin, inValue:
 			value = strings.ReplaceAll(url.QueryEscape(value), "+", "%20")

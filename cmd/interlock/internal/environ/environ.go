@@ -26,6 +26,7 @@ const (
 	parentKeyEnv   = "INTERLOCK_PARENT_KEY_FILE"
 	hiddenURLEnv   = "INTERLOCK_URL_HIDDEN"       // set if parentURLEnv stands for LOCK_URL
 	entrySecondEnv = "INTERLOCK_ENTRY_SECOND_URL" // repeats a LOCK_SECOND_URL that comes from --config
+	unusedURLEnv   = "INTERLOCK_URL_UNUSED"       // set if LOCK_URL is not the store of --config
 )
 
 // hiddenSecond begins a LOCK_SECOND_URL that is encrypted. The ciphertext, a slash and the
@@ -45,11 +46,14 @@ type Stores struct {
 func ForCommand(h *lock.Handle, s Stores) (env []string, cleanup func()) {
 	env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", secondURLEnv, parentURLEnv, parentKeyEnv, hiddenURLEnv, entrySecondEnv}, name)
+		return slices.Contains([]string{"LOCK_NAME", "LOCK_TOKEN", "LOCK_SLOT", "LOCK_PERIOD", "LOCK_PREVIOUS", "LOCK_URL", secondURLEnv, parentURLEnv, parentKeyEnv, hiddenURLEnv, entrySecondEnv, unusedURLEnv}, name)
 	})
 	env = append(env, "LOCK_NAME="+h.Name(), "LOCK_SLOT="+strconv.Itoa(h.Slot()))
 	if token, ok := h.Token(); ok {
 		env = append(env, "LOCK_TOKEN="+strconv.FormatInt(int64(token), 10))
+	}
+	if !s.Export && (s.FromEntry || IsURLUnused()) && s.overridesVariable() {
+		env = append(env, unusedURLEnv+"=1")
 	}
 	first, removeKey := s.firstVariables()
 	second, removeSecondKey := s.secondVariables()
@@ -149,6 +153,10 @@ func IsSecondFromEntry() bool {
 	url := os.Getenv(secondURLEnv)
 	return url != "" && url == os.Getenv(entrySecondEnv)
 }
+
+// IsURLUnused reports whether the --config of an enclosing run names another store than LOCK_URL.
+// That run cannot replace the variable, since the file may refer to it.
+func IsURLUnused() bool { return os.Getenv(unusedURLEnv) != "" }
 
 // IsURLHidden reports whether an enclosing run has removed a LOCK_URL that has a password.
 func IsURLHidden() bool { return os.Getenv(hiddenURLEnv) != "" }
