@@ -112,6 +112,7 @@ func TestLoad_Mistake_NamesLineAndNoSecret(t *testing.T) {
 		{"lockers: {a: {url: redis://:a,hunter2,hunter2@h}}", "line 1: unknown key"},
 		{"lockers: {a: {purpose: hunter2}}", "expected efficiency"},
 
+		{"// stores\n" + jsonConfig, "a comment begins with '#'"},
 		{yamlConfig + "# caf\xe9\n", "line 6: unknown encoding"},
 		{yamlConfig + strings.Repeat("#", 1<<20), "1 MB"},
 		{bomb.String() + "lockers: {a: *a40}", "too many aliases"},

@@ -51,7 +51,7 @@ func Read(path string) (*File, error) {
 	if strings.Contains(path, "://") {
 		return nil, fmt.Errorf("%w: expected the path of a file, not a URL or the file's text", lock.ErrInvalid)
 	}
-	file, err := os.Open(path) //nolint:gosec // the user names the file
+	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
 	}

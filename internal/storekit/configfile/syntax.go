@@ -96,6 +96,8 @@ func syntaxError(err error) error {
 		text = "an alias has no anchor before it; put a value in quotes if it begins with '*'"
 	case strings.Contains(text, "expected ','"):
 		text += "; inside [ ] and { }, put URLs and variables in quotes"
+	case strings.Contains(text, "mapping values"):
+		text += "; here and in the line before, check the indentation, that a plain space follows the ':', and that a comment begins with '#'"
 	case strings.Contains(text, "cannot start any token"):
 		text += "; indent with spaces, not tabs, and put a value in quotes if it begins with a symbol"
 	}
