@@ -127,7 +127,7 @@ func (s *Lock) forLongWork() string {
 
 // stores returns the Guarantees of each store that holds the locks.
 func (t *Traits) stores() []driver.Guarantees {
-	if t.OfSides != nil {
+	if t.HasTwoStores() {
 		return t.OfSides
 	}
 	return []driver.Guarantees{t.Guarantees}
