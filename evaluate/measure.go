@@ -71,8 +71,13 @@ func median(all []float64) float64 {
 	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
 }
 
+// options has an owner label with which a measurement cannot switch the tokens of a move.
+func (b *benchmark) options(more ...lock.Option) []lock.Option {
+	return append([]lock.Option{lock.TTL(b.result.TTL), lock.Owner(optional.ProbeOwner)}, more...)
+}
+
 func (b *benchmark) acquire(ctx context.Context, client int, name string, opts ...lock.Option) (*lock.Handle, error) {
-	h, err := b.lockers[client].Acquire(ctx, b.Prefix+name, append([]lock.Option{lock.TTL(b.result.TTL)}, opts...)...)
+	h, err := b.lockers[client].Acquire(ctx, b.Prefix+name, b.options(opts...)...)
 	if err == nil {
 		b.grants.Add(1)
 	}

@@ -93,7 +93,7 @@ func (b *benchmark) awaitAnswer(ctx context.Context, client int) error {
 	defer cancel()
 	var outage error
 	for {
-		h, err := b.lockers[client].TryAcquire(limited, b.Prefix+"probe/"+strconv.Itoa(client), lock.TTL(b.result.TTL))
+		h, err := b.lockers[client].TryAcquire(limited, b.Prefix+"probe/"+strconv.Itoa(client), b.options()...)
 		switch {
 		case err == nil:
 			_ = h.Release(ctx) // the next probe finds a new outage

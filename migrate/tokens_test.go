@@ -8,6 +8,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/config"
+	"github.com/interlock-go/lock/evaluate"
 	"github.com/interlock-go/lock/internal/engine/optional"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/migrate"
@@ -22,9 +23,9 @@ const (
 )
 
 // nextToken takes a lock and releases it.
-func nextToken(t *testing.T, l lock.Locker, opts ...lock.Option) lock.Token {
+func nextToken(t *testing.T, l lock.Locker) lock.Token {
 	t.Helper()
-	h := take(t, l, "n", append(opts, lock.WithToken())...)
+	h := take(t, l, "n", lock.WithToken())
 	token, _ := h.Token()
 	expect.OK(t, h.Release(t.Context()))
 	return token
@@ -112,7 +113,9 @@ func TestTokens_NoLockOfThisMovesStep2_DoNotSwitch(t *testing.T) {
 		if _, copied, err := optional.CopyRecord(expect.Context(t), step2, "job"); !copied {
 			t.Fatalf("not copied: %v", err)
 		}
-		nextToken(t, step2, lock.Owner(optional.DoctorOwner))
+		old.delay.Store(int64(time.Millisecond)) // else no time would pass in a measurement
+		_, err := evaluate.Compare(expect.Context(t), map[string]lock.Locker{"pair": step2}, evaluate.Options{Rounds: 1, For: 5 * time.Millisecond, Callers: 2})
+		expect.OK(t, err)
 		nextToken(t, openURLs(t, againURL, oldURL)) // another service's move
 		wantGrowth(t, openURLs(t, oldURL, basedURL), openURLs(t, oldURL, ""))
 	})

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"slices"
@@ -42,7 +41,7 @@ Its locks are named bench/..., and are all released. Other users can see a passw
 an argument, but not in LOCK_URL.
 
 With --config, it compares the entries under their names, and each second_url as
-NAME.second_url. An entry that does not open is reported, and left out.
+NAME.second_url. An entry with a mistake or an unmet need is reported, and left out.
 
 Exit codes:
 
@@ -97,52 +96,6 @@ func newBench(code *int) *cobra.Command {
 	return cmd
 }
 
-// benchTarget is a store to measure.
-type benchTarget struct {
-	url      string
-	name     string // in the report; "" for that of its backend
-	position string // in errors
-}
-
-func urlTargets(cmd *cobra.Command, urls []string) (targets []benchTarget, _ error) {
-	if len(urls) == 0 {
-		url, err := storeURL(cmd, "")
-		if err != nil {
-			return nil, err
-		}
-		urls = []string{url}
-		warnOfUnusedSecond(cmd)
-	}
-	for i, url := range urls {
-		targets = append(targets, benchTarget{url: url, position: positionOf(i, urls)})
-	}
-	return targets, nil
-}
-
-// entryTargets reports the entries that do not open, and returns the others' stores. Those of a
-// move are measured one by one, since only the users' own locks may affect a move's tokens.
-func entryTargets(cmd *cobra.Command, args []string) (targets []benchTarget, code int, _ error) {
-	chosen, err := selectEntries(cmd, args...)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, name := range chosen.names {
-		s, err := chosen.stores(name)
-		if err == nil {
-			err = s.checkEntry(cmd.Context())
-		}
-		if err != nil {
-			code = max(code, notAcquired(report.Text(), cmd, err))
-			continue
-		}
-		targets = append(targets, benchTarget{url: s.url, name: name, position: s.entry.label()})
-		if s.second != "" {
-			targets = append(targets, benchTarget{url: s.second, name: name + ".second_url", position: s.entry.label()})
-		}
-	}
-	return targets, code, nil
-}
-
 func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html string, asJSON bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -178,31 +131,24 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 
 // measure opens two Lockers on each store, and returns the results in the order of targets.
 func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*evaluate.Report, error) {
+	all, closeAll, err := openTargets(ctx, targets)
+	if err != nil {
+		return nil, err
+	}
+	defer closeAll()
 	var names []string
+	var failed []evaluate.Result
 	lockers, urlOf := map[string]lock.Locker{}, map[string]string{}
 	o.Peers, o.Servers = map[string]lock.Locker{}, map[string]string{}
-	for _, target := range targets {
-		url, err := withoutParams(target.url, holdParams...)
-		if err != nil {
-			return nil, ofStore(target.position, err)
+	for _, s := range all {
+		name := s.nameBeside(names)
+		names = append(names, name)
+		if s.err == nil {
+			lockers[name], o.Peers[name], urlOf[name] = s.locker, s.peer, s.url
+		} else {
+			failed = append(failed, evaluate.Result{Name: name, Failed: s.err})
 		}
-		l, err := openStore(ctx, url)
-		if err != nil {
-			return nil, ofStore(target.position, err)
-		}
-		defer l.Close()
-		peer, err := openStore(ctx, url, lock.Logger(slog.New(slog.DiscardHandler)))
-		if err != nil {
-			return nil, ofStore(target.position, err)
-		}
-		defer peer.Close()
-		base := cmp.Or(target.name, l.Guarantees().Backend)
-		name := base
-		for n := 2; lockers[name] != nil; n++ {
-			name = fmt.Sprintf("%s-%d", base, n)
-		}
-		names, lockers[name], o.Peers[name], urlOf[name] = append(names, name), l, peer, url
-		if server := serverOf(url); server != "" {
+		if server := serverOf(s.url); server != "" {
 			o.Servers[name] = server
 		}
 	}
@@ -217,6 +163,7 @@ func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*e
 	if err != nil {
 		return nil, err
 	}
+	r.Results = append(r.Results, failed...)
 	slices.SortFunc(r.Results, func(a, b evaluate.Result) int { return slices.Index(names, a.Name) - slices.Index(names, b.Name) })
 	return r, nil
 }

@@ -19,6 +19,7 @@ const configText = `lockers:
   plain:    {url: "file://${DIR}/a", purpose: efficiency}
   fenced:   {url: "memory://a", purpose: correctness, fencing: volatile}
   moving:   {url: "file://${DIR}/a", second_url: "file://${DIR}/b", purpose: efficiency, copy_records: [nightly]}
+  step:     {url: "memory://a?token_base=${A:-0}", second_url: "memory://b?token_base=${B:-0}", purpose: "${FOR:-correctness}", fencing: "${LEVEL:-volatile}"}
   env:      {url: "${LOCK_URL:-memory://c}?owner=me", second_url: "${LOCK_SECOND_URL:-}", purpose: efficiency}
 `
 
@@ -97,6 +98,11 @@ func TestArguments_Config(t *testing.T) {
 		{"interlock release --config f --locker plain n", 64, "interlock break --config f --locker plain --owner"},
 		{run + "plain --once-per 1d nightly -- true; interlock copy-records --config f --locker moving", 0, "nightly: copied"},
 		{run + "plain --once-per 1d nightly -- true; interlock doctor --config f --locker moving", 1, "copy-records --config f --locker moving nightly"},
+		{"interlock doctor --config f --locker step", 1, "set token_base=200000000000000"},
+		{"FOR=efficiency LEVEL=none interlock doctor --config f --locker step", 0, "set token_base=200000000000000"},
+		{"B=200000000000000 interlock doctor --config f --locker step", 0, "suffices"},
+		{"A=200000000000000 interlock doctor --config f --locker step", 0, "suffices"},
+		{"NO_SUCH_PASSWORD=hunter2 interlock bench --config f --locker unset --locker fenced --rounds 1 --for 5ms", 69, "unset failed"},
 		{"interlock __complete run --config f --locker ''", 0, "plain\nfenced\n"},
 	} {
 		checkScript(t, c.script, c.code, c.says)

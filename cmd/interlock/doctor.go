@@ -37,6 +37,10 @@ prefix as any program's first lock would. Arguments are then the names of jobs, 
 records must be on both stores. Doctor never copies them. Lines marked "-" do not affect
 the exit code. If a job's name is a URL, pass the stores in --url and --second-url.
 
+A missing or low token_base is a problem. Pass the old store in --url, and the new one in
+--second-url. With LOCK_SECOND_URL or --config, the first URL counts as the new store if
+it has the higher base.
+
 With --config, doctor checks every entry and its needs, and exits with the highest code.
 An entry with a second_url is a move, whose jobs are those in copy_records.
 
@@ -171,6 +175,9 @@ func examine(ctx context.Context, cmd *cobra.Command, e *examined, asJSON bool) 
 	}
 	if err != nil {
 		report.Text().Fail("unavailable", e.label()+": "+err.Error())
+		if errors.Is(err, lock.ErrUnavailable) {
+			report.Text().Warn("dead-store", "if this store will not come back, see docs/migrating.md#leave-a-dead-store")
+		}
 		return exitcode.Unavailable
 	}
 	if hasProblem(all) {

@@ -50,7 +50,7 @@ func examineMove(ctx context.Context, cmd *cobra.Command, s, typed stores, jobs 
 	code := max(examine(ctx, cmd, first, asJSON), examine(ctx, cmd, second, asJSON))
 	r := report.Text()
 	if first.traits.Backend == "" || second.traits.Backend == "" {
-		r.Warn("move", "the move was not checked, because a store did not open; if it is dead, see docs/migrating.md#leave-a-dead-store")
+		r.Warn("move", "the move was not checked, because a store did not open")
 		return code
 	}
 	all, err := checkMove(ctx, first, second, typed, jobs)
@@ -80,7 +80,7 @@ func checkMove(ctx context.Context, first, second *examined, typed stores, jobs 
 	}
 	records, err := checkRecords(ctx, first, second, typed, jobs)
 	opens := moveNote("the two URLs work together", "")
-	return slices.Concat([]moveFinding{opens}, differences, checkTokens(ctx, first, second, typed.second != ""), records), err
+	return slices.Concat([]moveFinding{opens}, differences, checkTokens(ctx, first, second, typed), records), err
 }
 
 // isUnsupported reports whether lock.Open refuses the server even without a second store.

@@ -10,6 +10,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/internal/engine/optional"
 	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
@@ -33,13 +34,12 @@ type tokenSample struct{ token, base int64 }
 type moveTokens struct {
 	first, second tokenSample
 
-	oldFirst bool      // the user has said which store is the old one
+	oldFirst bool      // the user has typed the old store first; else the one with the higher base is the new one
 	switched time.Time // when a program last issued the second store's tokens, if any has
 	newBase  int64     // for the second store
 }
 
-// checkTokens takes the first store for the old one if oldFirst is set, and else the one with the lower base.
-func checkTokens(ctx context.Context, first, second *examined, oldFirst bool) []moveFinding {
+func checkTokens(ctx context.Context, first, second *examined, typed stores) []moveFinding {
 	both := [...]*examined{first, second}
 	for _, e := range both {
 		if e.traits.Fencing == lock.FencingNone {
@@ -54,7 +54,7 @@ func checkTokens(ctx context.Context, first, second *examined, oldFirst bool) []
 				"repeat doctor when the store grants locks, with a login that may take them")}}
 		}
 	}
-	m := moveTokens{first: samples[0], second: samples[1], oldFirst: oldFirst}
+	m := moveTokens{first: samples[0], second: samples[1], oldFirst: typed.entry == nil && typed.second != ""}
 	all := []moveFinding{moveNote(fmt.Sprintf("tokens are at %d on %s, and at %d on %s", m.first.token, first.label(), m.second.token, second.label()), "")}
 	if max(m.first.token, m.second.token) > math.MaxInt64-4*tokenMargin {
 		return append(all, moveProblem("tokens are close to their maximum, 2^63-1", "no lock with a token is granted beyond it", "check token_base in both URLs"))
@@ -67,7 +67,11 @@ func checkTokens(ctx context.Context, first, second *examined, oldFirst bool) []
 		all = append(all, moveFinding{Finding: checkup.Unchecked("the record of the move", format.OneLine(err.Error()),
 			"let the login use records, or fenced writes can fail while step 2 rolls out")})
 	}
-	return append(all, m.judge())
+	verdict := m.judge()
+	if typed.entry != nil && typed.entry.purpose == config.Efficiency { // which need not use its tokens
+		verdict.Note = true
+	}
+	return append(all, verdict)
 }
 
 // readRecords finds out whether the tokens have switched, and advances newBase to one that no move has used.
@@ -115,7 +119,7 @@ func probe(ctx context.Context, s stores, opts ...lock.Option) (lock.Token, erro
 	}
 	defer l.Close()
 	defer report.Text().Await(probeName, report.SlowStore)()
-	h, err := l.Acquire(ctx, probeName, append(opts, lock.MaxWait(probeTimeout), lock.Owner(optional.DoctorOwner))...)
+	h, err := l.Acquire(ctx, probeName, append(opts, lock.MaxWait(probeTimeout), lock.Owner(optional.ProbeOwner))...)
 	if errors.Is(err, lock.ErrHeld) { // doctor has no exit code for that
 		err = fmt.Errorf("%w: %v", lock.ErrUnavailable, err)
 	}

@@ -74,7 +74,7 @@ func withoutParams(url string, names ...string) (string, error) {
 
 // stores are where a command's locks are: on one store, or on two during a move.
 type stores struct {
-	url    string // tokens come from it
+	url    string
 	second string // "" unless locks are moving
 	entry  *entry // nil without --config
 }

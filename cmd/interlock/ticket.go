@@ -105,9 +105,9 @@ func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *report
 func (o *ticketOptions) lockFor(l lock.Locker) ([]lock.Option, error) {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	g, d := l.Guarantees(), time.Duration(o.lasts)
-	refusal := func(o lock.Option) error {
-		if _, err := l.TryAcquire(ended, "-", o); isMisuse(err) {
+	d := time.Duration(o.lasts)
+	refusal := func(o ...lock.Option) error {
+		if _, err := l.TryAcquire(ended, "-", o...); isMisuse(err) {
 			return errors.Unwrap(err) // without the name
 		}
 		return nil
@@ -115,10 +115,7 @@ func (o *ticketOptions) lockFor(l lock.Locker) ([]lock.Option, error) {
 	if err := refusal(lock.Detachable()); err != nil {
 		return nil, err
 	}
-	if err := refusal(lock.TTL(d)); err != nil {
-		if g.Backend == "redlock" && d+o.duration("grace", 0) > g.MaxTTL {
-			err = fmt.Errorf("%w; raise max_ttl in the URL of every client first, or choose a shorter time", err)
-		}
+	if err := refusal(lock.Detachable(), lock.TTL(d)); err != nil {
 		return nil, fmt.Errorf("--for: %w", err)
 	}
 	if d < o.duration("ttl", lock.DefaultTTL) { // Detach never shortens a lock

@@ -29,8 +29,8 @@ const (
 	recordInterval = 10 * time.Second
 )
 
-// DoctorOwner is the owner label of doctor's lock, which does not switch the tokens.
-const DoctorOwner = "interlock:doctor"
+// ProbeOwner is the owner label of the locks of doctor and evaluate, which do not switch the tokens.
+const ProbeOwner = "interlock:probe"
 
 // MoveRecord returns the name of the record that says when a pair last issued the tokens of the
 // backend to. The base tells one move from the next. Hosts may spell their URLs differently, so
@@ -65,7 +65,7 @@ func (s *Store) token(ctx context.Context, c *driver.Claim, ls *locks) (int64, e
 	}
 	first := ls.handles[0].Token()
 	high, i := s.farHigher(first, ls.handles[1].Token())
-	if high == 0 || c.Owner == CopyOwner || c.Owner == DoctorOwner {
+	if high == 0 || c.Owner == CopyOwner || c.Owner == ProbeOwner {
 		return first, nil
 	}
 	if i == 1 {
@@ -140,7 +140,7 @@ func (s *Store) logSwitch() {
 		return
 	}
 	s.outer.Log(slog.LevelWarn, "fencing tokens come from the second store, because those of the first are too low: "+
-		"the first needs a token_base before it is used alone (see docs/migrating.md)")
+		"if anything checks them, the first needs a token_base before it is used alone (see docs/migrating.md)")
 }
 
 func (s *Store) moveRecord(i int) string {
