@@ -42,6 +42,8 @@ type warehouse struct {
 	db                *sql.DB
 	orders            atomic.Int64
 	accepted, refused atomic.Int64 // orders; refused ones had a stale token
+	failed            atomic.Int64 // other orders, which may have been written
+	outage            atomic.Bool  // orders may fail
 }
 
 func newWarehouse(t *testing.T) *warehouse {
@@ -60,20 +62,26 @@ type inventoryServer struct {
 	*process
 
 	url        string
+	locksFile  string       // its path
 	answered   atomic.Int64 // orders
 	stopOrders func()
 }
 
+// save returns the path of a new config file.
+func (w *warehouse) save(config string) string {
+	return writeFile(w.t, w.t.TempDir()+"/locks.yaml", config, 0o600)
+}
+
 func (w *warehouse) launch(locksFile string) *process {
 	cmd := exec.Command(inventory, "serve", "127.0.0.1:0")
-	cmd.Env = []string{"LOCKS_FILE=" + writeFile(w.t, w.t.TempDir()+"/locks.yaml", locksFile, 0o600)}
+	cmd.Env = []string{"LOCKS_FILE=" + locksFile}
 	return w.start(cmd)
 }
 
 // serve starts an instance, and a customer who sends it one order after another.
 func (w *warehouse) serve(locksFile string) *inventoryServer {
 	p := w.launch(locksFile).prints("listening at ")
-	s := &inventoryServer{process: p, url: regexp.MustCompile(`listening at (\S+)`).FindStringSubmatch(p.output())[1]}
+	s := &inventoryServer{process: p, locksFile: locksFile, url: regexp.MustCompile(`listening at (\S+)`).FindStringSubmatch(p.output())[1]}
 	var stopped atomic.Bool
 	var customer sync.WaitGroup
 	customer.Go(func() {
@@ -90,13 +98,15 @@ func (w *warehouse) serve(locksFile string) *inventoryServer {
 	return s
 }
 
-// order reserves a lamp, and fails the test on any error but a stale token.
+// order reserves a lamp, and fails the test on any error but a stale token or an outage.
 func (w *warehouse) order(s *inventoryServer) bool {
 	switch status, text := s.request(http.MethodPost, fmt.Sprint("/reserve/lamp/1/order-", w.orders.Add(1))); {
 	case status == http.StatusOK:
 		w.accepted.Add(1)
 	case status == http.StatusServiceUnavailable && strings.Contains(text, fence.ErrStale.Error()):
 		w.refused.Add(1)
+	case w.outage.Load():
+		w.failed.Add(1)
 	default:
 		w.t.Errorf("an order got status %d: %s", status, text)
 		return false
@@ -151,12 +161,17 @@ func (w *warehouse) overlaps() int64 {
 	) interrupted`)
 }
 
+func (w *warehouse) staleWrites() int64 {
+	return w.number(`SELECT count(*) FROM (SELECT token < lag(token) OVER (ORDER BY attempt) AS fell FROM audit) a WHERE fell`)
+}
+
 // audit checks the database once all instances have stopped.
 func (w *warehouse) audit() {
 	accepted := w.accepted.Load()
 	for what, c := range map[string]struct{ got, want int64 }{
 		"overlaps":            {w.overlaps(), 0},
-		"stale writes":        {w.number(`SELECT count(*) FROM (SELECT token < lag(token) OVER (ORDER BY attempt) AS fell FROM audit) a WHERE fell`), 0},
+		"stale writes":        {w.staleWrites(), 0},
+		"refused orders":      {w.refused.Load(), 0},
 		"fenced transactions": {w.number(`SELECT count(*) FROM audit`), 2 * accepted},
 		"reservations":        {w.number(`SELECT count(*) FROM reservations`), accepted},
 		"lamps left":          {w.number(`SELECT available FROM stock`), initialStock - accepted},
@@ -180,8 +195,8 @@ func TestInventory_CacheDownAtStart_SellsAndRecovers(t *testing.T) {
 	tolerant := strings.Replace(strict, "# start_if_down", "start_if_down", 1)
 
 	must(t, cache.Servers[0].Kill())
-	w.launch(strict).exits(1).prints(`"reports"`)
-	s := w.serve(tolerant)
+	w.launch(w.save(strict)).exits(1).prints(`"reports"`)
+	s := w.serve(w.save(tolerant))
 	s.awaitOrders()
 	if status, text := s.request(http.MethodGet, "/report/lamp"); status != http.StatusServiceUnavailable {
 		t.Errorf("a report without its lock store got status %d: %s", status, text)

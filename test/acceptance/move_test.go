@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,32 +30,54 @@ func (c hostConfig) locksFile() string {
 `, c.stock.first, c.stock.second, c.jobs.first, c.jobs.second)
 }
 
-// rollout is three hosts. Each serves the inventory example, and starts two jobs with the command.
-// The hourly job has a new period after each restart. The yearly one succeeds only before the
-// first move, so its record must be copied.
+// onBoth gives both entries the same stores.
+func onBoth(urls storeURLs) hostConfig { return hostConfig{urls, urls} }
+
+const movePage = "../../docs/migrating.md"
+
+// printedSteps returns the URLs before a move, and in each row of the manual's table.
+func printedSteps(t *testing.T, from, to string) []storeURLs {
+	steps, expand := []storeURLs{{first: from}}, strings.NewReplacer("`$OLD`", from, "`$NEW`", to, " ", "")
+	for _, row := range regexp.MustCompile(`(?m)^\| \d\. .*\|(.*)\|(.*)\|$`).FindAllStringSubmatch(readFile(t, movePage), -1) {
+		steps = append(steps, storeURLs{expand.Replace(row[1]), expand.Replace(row[2])})
+	}
+	if len(steps) != 4 {
+		t.Fatalf("the manual has %d steps", len(steps)-1)
+	}
+	return steps
+}
+
+// rollout is three hosts. Each serves the inventory example, and starts two jobs with the command,
+// all from one file. The hourly job has a new period after each restart. The yearly one succeeds only
+// before the first move, so its record must be copied.
 type rollout struct {
 	*warehouse
 
-	configs [3]hostConfig
+	config  hostConfig // of the last finished step
 	servers [3]*inventoryServer
 	hours   int
 }
 
 func newRollout(t *testing.T, url string) *rollout {
 	t.Helper()
-	r := &rollout{warehouse: newWarehouse(t)}
+	r := &rollout{warehouse: newWarehouse(t), config: onBoth(storeURLs{first: url})}
+	r.env = append(slices.DeleteFunc(r.env, func(v string) bool { return v == "LOCK_URL=" }), "STORE_PASSWORD="+password)
+	file := r.fileOf(r.config)
 	for host := range r.servers {
-		r.configs[host] = hostConfig{stock: storeURLs{first: url}, jobs: storeURLs{first: url}}
-		r.servers[host] = r.serve(r.configs[host].locksFile())
+		r.servers[host] = r.serve(file)
 	}
 	r.yearlyJob(0).exits(0)
 	return r
 }
 
+// fileOf saves a config without its passwords.
+func (r *rollout) fileOf(c hostConfig) string {
+	return r.save(regexp.MustCompile(`:[^:/@]+@`).ReplaceAllLiteralString(c.locksFile(), ":${STORE_PASSWORD}@"))
+}
+
 func (r *rollout) job(host int, name, every string, scheduled time.Time) *process {
-	cmd := runCommand(name+"@"+rfc3339(scheduled), beginJob+"sleep 0.1; "+endJob, []string{"--once-per", every, "--scheduled", rfc3339(scheduled), name})
-	cmd.Env = []string{"LOCK_URL=" + r.configs[host].jobs.first, "LOCK_SECOND_URL=" + r.configs[host].jobs.second}
-	return r.start(cmd)
+	return r.run(name+"@"+rfc3339(scheduled), beginJob+"sleep 0.1; "+endJob,
+		"--config", r.servers[host].locksFile, "--locker", "reports", "--once-per", every, "--scheduled", rfc3339(scheduled), name)
 }
 
 func (r *rollout) hourlyJob(host int) *process {
@@ -66,49 +89,63 @@ func (r *rollout) yearlyJob(host int) *process {
 }
 
 // restart gives a host another config, while the others take orders.
-func (r *rollout) restart(host int, c hostConfig) {
+func (r *rollout) restart(host int, file string) {
 	r.servers[host].stop()
-	r.configs[host], r.servers[host] = c, r.serve(c.locksFile())
+	r.servers[host] = r.serve(file)
 }
 
-// deploy restarts one host after the other. It waits for no semaphore, because the orders would
-// use a processor meanwhile.
-func (r *rollout) deploy(c hostConfig) {
-	for host := range r.servers {
-		r.restart(host, c)
+// deploy restarts the first n hosts, one after the other. It waits for no semaphore, because the
+// orders would use a processor meanwhile.
+func (r *rollout) deploy(c hostConfig, n int) {
+	file := r.fileOf(c)
+	for host := range n {
+		r.restart(host, file)
 		succeed([]*process{r.hourlyJob(host), r.yearlyJob(host)}) // late, for periods that are done
-		r.hours++
-		for _, p := range []*process{r.hourlyJob(0), r.hourlyJob(1), r.hourlyJob(2)} {
-			p.exits(0, exitHeld)
-		}
+		r.nextHour()
 		for _, s := range r.servers {
 			s.awaitOrders()
 		}
 	}
 }
 
-// move follows docs/migrating.md.
-func (r *rollout) move(to string, withJobs bool) {
-	c := r.configs[0]
-	from := c.stock.first
-	advice := r.interlock("doctor", "--url", from, "--second-url", to).exits(0, 1).output()
-	if base := regexp.MustCompile(`second URL is the new store, set (token_base=\d+)`).FindStringSubmatch(advice); base != nil {
-		to = catalog.WithQuery(to, base[1])
+func (r *rollout) nextHour() {
+	r.hours++
+	for _, p := range []*process{r.hourlyJob(0), r.hourlyJob(1), r.hourlyJob(2)} {
+		p.exits(0, exitHeld)
 	}
-	step := func(urls storeURLs) (refused int64) {
-		if c.stock = urls; withJobs {
-			c.jobs = urls
-		}
-		before := r.refused.Load()
-		r.deploy(c)
-		return r.refused.Load() - before
-	}
+}
 
-	refused := step(storeURLs{from, to})
-	oldToken := lock.Token(r.number(`SELECT token FROM interlock_fence`))
-	step(storeURLs{to, from}) // Until they restart, the other hosts' tokens are stale.
-	if refused += step(storeURLs{first: to}); refused > 0 {
-		r.t.Errorf("%d orders were refused while all tokens came from one store; doctor said:\n%s", refused, advice)
+// withDoctorsBase returns the URL of the new store.
+func (r *rollout) withDoctorsBase(from, to string) string {
+	advice := r.interlock("doctor", "--url", from, "--second-url", to).exits(0, 1).output()
+	base := regexp.MustCompile(`second URL is the new store, set (token_base=\d+)`).FindStringSubmatch(advice)
+	if base == nil {
+		r.t.Fatalf("doctor names no base:\n%s", advice)
+	}
+	return catalog.WithQuery(to, base[1])
+}
+
+// move follows the manual. Each step first goes to as many hosts as each item of trials says, and is rolled back.
+func (r *rollout) move(d *deployment, trials []int) {
+	from, oldToken := r.config.stock.first, lock.Token(0)
+	to := r.withDoctorsBase(from, d.FencedURL)
+	for i, urls := range printedSteps(r.t, from, to)[1:] {
+		next := onBoth(urls)
+		if d.Name == "postgres" { // which keeps no records
+			next.jobs = r.config.jobs
+		}
+		for _, hosts := range trials {
+			r.deploy(next, hosts)
+			r.deploy(r.config, hosts)
+		}
+		r.deploy(next, len(r.servers))
+		r.config = next
+		if n := r.refused.Load(); n > 0 {
+			r.t.Fatalf("%d orders were refused in step %d to %s", n, i+1, d.Name)
+		}
+		if i == 0 {
+			oldToken = lock.Token(r.number(`SELECT token FROM interlock_fence`))
+		}
 	}
 	must(r.t, lock.Do(bounded(r.t), open(r.t, to), "sku:lamp", func(ctx context.Context, _ *lock.Handle) error {
 		if err := fence.Postgres.Raise(ctx, r.db, "sku:lamp", oldToken); !errors.Is(err, fence.ErrStale) {
@@ -118,34 +155,34 @@ func (r *rollout) move(to string, withJobs bool) {
 	}))
 }
 
-// jobsRanOnce ignores the order of tokens: during a move they come from two stores.
 func (r *rollout) jobsRanOnce() error {
-	entries := parseJournal(r.t, readFile(r.t, string(r.journal)))
-	for i := range entries {
-		entries[i].token = 0
-	}
-	return checkJournal(entries, r.hours+2, 1) // with hour 0 and the year
+	return checkJournal(parseJournal(r.t, readFile(r.t, string(r.journal))), r.hours+2, 1) // with hour 0 and the year
 }
 
-func TestMove_RollingConfigEdits_NothingLostOrRepeated(t *testing.T) {
+func TestMove_RollingConfigEdits_NothingRefusedLostOrRepeated(t *testing.T) {
 	t.Parallel()
-	for name, route := range map[string]string{
-		"short": "redis postgres+table",
-		"long":  "redis etcd zookeeper postgres+table redlock postgres",
+	for name, c := range map[string]struct {
+		route  string
+		trials []int
+	}{
+		"short":  {"redis postgres+table", []int{1}},
+		"circle": {"redis etcd postgres+table redlock redis", []int{1, 3}},
+		"others": {"etcd zookeeper postgres", []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var all []*deployment
-			for store := range strings.FieldsSeq(route) {
-				d := deploy(t, stores[store], catalog.Options{})
-				d.AwaitQuarantine(t)
-				all = append(all, d)
+			route, all := strings.Fields(c.route), map[string]*deployment{}
+			for _, store := range route {
+				if all[store] == nil {
+					all[store] = deploy(t, stores[store], catalog.Options{})
+					all[store].AwaitQuarantine(t)
+				}
 			}
-			r := newRollout(t, all[0].FencedURL)
-			for _, d := range all[1:] {
-				r.move(d.FencedURL, d.Name != "postgres") // which keeps no records
+			r := newRollout(t, all[route[0]].FencedURL)
+			for _, store := range route[1:] {
+				r.move(all[store], c.trials)
 				must(t, r.jobsRanOnce())
-				t.Logf("on %s after %d orders and %d periods", d.Name, r.accepted.Load(), r.hours+1)
+				t.Logf("on %s after %d orders and %d periods", store, r.accepted.Load(), r.hours+1)
 			}
 			for _, s := range r.servers {
 				s.stop()
@@ -160,7 +197,7 @@ func TestMove_OnlyURLChanged_OverlapsAndRepeats(t *testing.T) {
 	t.Parallel()
 	r := newRollout(t, deploy(t, stores["redis"], catalog.Options{}).FencedURL)
 	other := storeURLs{first: deploy(t, stores["redis"], catalog.Options{}).FencedURL}
-	r.restart(0, hostConfig{stock: other, jobs: other})
+	r.restart(0, r.fileOf(onBoth(other)))
 	await(t, "an overlap", func() bool { return r.overlaps() > 0 })
 	r.yearlyJob(0).exits(0)
 	if err := r.jobsRanOnce(); !strings.Contains(fmt.Sprint(err), "ran twice") {

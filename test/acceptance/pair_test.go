@@ -3,6 +3,7 @@
 package acceptance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -23,7 +24,7 @@ func TestSecondURL_OnEveryStore(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			d := deploy(t, stores[store], catalog.Options{Prefix: "shop"})
-			base := catalog.WithQuery(d.URL, "ttl=15s&")
+			base := catalog.WithQuery(cmp.Or(d.FencedURL, d.URL), "ttl=15s&")
 			if d.Name == "redlock" {
 				base += "quarantine=off&"
 			}
@@ -34,6 +35,7 @@ func TestSecondURL_OnEveryStore(t *testing.T) {
 					t.Errorf("one store in two spellings: %v", err)
 				}
 				checkPairCopies(t, url, other)
+				checkPairTokens(t, url, other+"&token_base=200000000000000")
 			})
 			checkPairMinHold(t, url, other)
 			checkPairLeads(t, url, "memory://"+d.Name)
@@ -61,6 +63,30 @@ func checkPairCopies(t *testing.T, url, second string) {
 	must(t, err)
 	if last, err := once.Last(bounded(t), open(t, second), "job"); !last.Equal(period) {
 		t.Errorf("the copied record is %v, %v", last, err)
+	}
+}
+
+// checkPairTokens rolls each step back once, with a new Locker for each turn.
+func checkPairTokens(t *testing.T, old, next string) {
+	if g := open(t, old).Guarantees(); !g.Records || g.Fencing == lock.FencingNone {
+		return
+	}
+	var last lock.Token
+	for i, urls := range []storeURLs{{old, next}, {first: old}, {next, old}, {old, next}, {first: next}, {next, old}} {
+		var l lock.Locker
+		if urls.second == "" {
+			l = open(t, urls.first)
+		} else {
+			l = openPair(t, urls.first, urls.second)
+		}
+		h, err := l.Acquire(bounded(t), "fenced", lock.WithToken())
+		must(t, err)
+		token, _ := h.Token()
+		if token <= last {
+			t.Errorf("turn %d has the token %d after %d", i, token, last)
+		}
+		last = token
+		must(t, l.Close())
 	}
 }
 
