@@ -5,12 +5,14 @@ go 1.26.0
 
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
-	github.com/interlock-go/lock v0.0.0-20261230113920-c7bcaa19e606
+	github.com/interlock-go/lock v0.0.0-20261230151852-eb3dfaa8f3ff
 	github.com/moby/moby/api v1.54.1
 	github.com/moby/moby/client v0.4.0
 	// Before 0.42, its API has the types of github.com/docker/docker.
 	github.com/testcontainers/testcontainers-go v0.42.0
 )
+
+require github.com/jackc/pgx/v5 v5.13.0
 
 require (
 	dario.cat/mergo v1.0.2 // indirect
@@ -39,7 +41,6 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/pgx/v5 v5.13.0 // indirect
 	github.com/jackc/puddle/v2 v2.2.3 // indirect
 	github.com/klauspost/compress v1.18.7 // indirect
 	github.com/lufia/plan9stats v0.0.0-20211012122336-39d0f177ccd0 // indirect
