@@ -134,7 +134,7 @@ func probe(ctx context.Context, s stores, opts ...lock.Option) (lock.Token, erro
 func (m *moveTokens) judge() moveFinding {
 	const stale = "a storage that checks tokens may refuse every write once the new store is used alone"
 	lead := m.second.token - m.first.token
-	setBase := fmt.Sprintf("if the second URL is the new store, set token_base=%d in it before step 2", m.newBase)
+	setBase := fmt.Sprintf("if the second URL is the new store, set token_base=%d in it from step 1 on", m.newBase)
 	ifFirstIsNew := fmt.Sprintf("if the first URL is the new store, set token_base=%d in it, and go back to step 1", baseAbove(m.second.token))
 	var f moveFinding
 	switch {
