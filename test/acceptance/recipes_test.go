@@ -179,6 +179,10 @@ func (r recipe) check(t *testing.T) {
 	if strings.Contains(r.text, "break --owner") {
 		r.prelude += "\nGITHUB_RUN_ID=7\ninterlock acquire --for 1h --owner 'run 7' deploy"
 	}
+	if strings.Contains(r.text, "--config locks.yaml") { // the page's file, with the prefix for which the users have rights
+		file := codeBlock.FindStringSubmatch(readFile(t, "../../docs/config.md"))[2]
+		r.prelude += "\necho '" + strings.NewReplacer("prefix=shop&", "", "?prefix=shop\n", "\n").Replace(file) + "' >locks.yaml"
+	}
 	script := localize(w, r.prelude+"\n"+r.text)
 	outputs := outputFile.FindAllStringSubmatch(script, -1)
 	for _, m := range outputs {

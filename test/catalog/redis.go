@@ -62,7 +62,7 @@ func RedisRules(t testing.TB, prefix string, optional ...string) []string {
 func redisOptions(t testing.TB, o Options, rights ...string) testserver.RedisOptions {
 	return testserver.RedisOptions{Own: true, Stock: !o.Tuned, TLS: o.TLS, Args: slices.Concat(
 		[]string{"--user", User}, RedisRules(t, cmp.Or(o.Prefix, "interlock:"), slices.Concat(o.Rights, rights)...),
-		[]string{"--user", FencedUser}, RedisRules(t, "interlock:", append([]string{"+incr"}, rights...)...),
+		[]string{"--user", FencedUser}, RedisRules(t, cmp.Or(o.Prefix, "interlock:"), append([]string{"+incr"}, rights...)...),
 		o.Settings)}
 }
 
