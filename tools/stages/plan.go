@@ -44,6 +44,8 @@ const (
 
 	// subcommands is about half of acceptance.
 	subcommands = "^TestSubcommands$"
+	// moves keep the processors busy with orders.
+	moves = "^TestMove_"
 	// spread takes minutes, and runs alone.
 	spread = "^TestSpread$"
 	// These set-ups of the operations matrix have stages of their own.
@@ -122,7 +124,8 @@ var plan = []stage{
 		{in: "test/sim", skip: long + "|FindsPlantedFlaws", env: []string{"INTERLOCK_SIM=10s"}},
 	}},
 	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
-	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands+"|"+spread)}},
+	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands+"|"+moves+"|"+spread)}},
+	{"moves", fullTier(), []step{suite("acceptance", moves, "")}},
 	{"spread", fullTier(), []step{suite("acceptance", spread, "")}},
 	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
 	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups)+"|"+conditionCells)}},
