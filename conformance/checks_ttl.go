@@ -54,15 +54,16 @@ func ttlIsKept(ctx context.Context, t *T) error {
 		if p != nil {
 			p.SetMode(faultproxy.Blackhole) // otherwise the holder would free the lock itself
 		}
-		effective := h.TTL()
+		// On a busy machine Acquire can take many tries to be answered within a short TTL.
+		effective, acquiring := h.TTL(), time.Since(began)
 		next := b.takeWithin(effective+2*soon, name)
 		took := time.Since(began)
 		b.free(next)
 		if took < ttl {
 			return fmt.Errorf("with TTL %v another got the lock after %v", ttl, took)
 		}
-		if took > effective+soon {
-			return timingf("with TTL %v (effective %v) another got the lock only after %v", ttl, effective, took)
+		if kept := took - acquiring; kept > effective+soon {
+			return timingf("with TTL %v (effective %v) another got the lock only after %v", ttl, effective, kept)
 		}
 		return nil
 	})
