@@ -52,12 +52,13 @@ func TestCompare_StoreDiesAtAnyTime_IsGivenUpWithinSeconds(t *testing.T) {
 		"refusing": func(l *locktest.Locker) { l.Away(true) },
 		"silent":   func(l *locktest.Locker) { l.Delay(time.Hour) },
 	} {
-		for at := time.Duration(0); at < healthy-100*time.Millisecond; at += 15*time.Millisecond + at/20 {
+		for at := time.Duration(0); at < healthy; at += 15*time.Millisecond + at/20 {
 			virtualtime.Test(t, func(t *testing.T) {
 				f := newFaultyStores(t, "a", "b")
 				time.AfterFunc(at, func() { die(f.stores["b"]) })
 				r, took := f.compare(t)
-				if a, b := r.Results[0], r.Results[1]; took > healthy+10*time.Second || a.Failed != nil || a.Recovery == 0 || !errors.Is(b.Failed, lock.ErrUnavailable) {
+				diedInUse := at < took-100*time.Millisecond // the length of a healthy run varies
+				if a, b := r.Results[0], r.Results[1]; took > healthy+10*time.Second || a.Failed != nil || a.Recovery == 0 || diedInUse && !errors.Is(b.Failed, lock.ErrUnavailable) {
 					t.Fatalf("%s after %v: it took %v, and %v without the fault:\n%v", how, at, took, healthy, r)
 				}
 			})
