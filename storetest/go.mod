@@ -5,7 +5,7 @@ go 1.26.0
 
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
-	github.com/interlock-go/lock v0.0.0-20261230215605-b734f277916f
+	github.com/interlock-go/lock v0.0.0-20261231001126-ff3d2207faf2
 	github.com/moby/moby/api v1.54.1
 	github.com/moby/moby/client v0.4.0
 	// Before 0.42, its API has the types of github.com/docker/docker.
