@@ -4,57 +4,68 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/interlock-go/lock"
 )
 
-// The rules of Spread. Processes with the same list are peers.
+// The rules of Spread.
 //
 //  1. Each name is an ordinary lock. The other rules only decide who tries it, so a mistake in
 //     them cannot cost exclusion.
-//  2. With n names and m peers, each has a share of n/m, and one more if it holds one of the n%m
-//     extra locks. So the shares of the peers add up to their whole list, whoever else is in the group.
-//  3. A process above its share tries for an extra lock, and then stops its newest work. No name is
-//     given up for any other reason.
-//  4. A process below its share searches for free names. It leaves the first chance to a process
-//     that had the name before an outage, or that has another list and fewer names.
-//  5. While the peers cannot be counted, no work is stopped and no further name is taken.
+//  2. A name that stays free for some seconds is taken by whoever sees that, whatever its share.
+//     So a mistake in the rules below costs only balance (spread_take.go).
+//  3. With n names and m active processes, each has a share of n/m, and one more if it holds one of
+//     the n%m extra locks. Below its share, a process takes free names at once, and asks for more.
+//     Above it, a process stops work only while another asks (spread_share.go).
+//  4. A name whose work keeps failing is given up. For a while it still counts towards the share,
+//     so that no other name moves in its place (spread_failures.go).
+//  5. After a new process has died, further ones wait before they become active (spread_admission.go).
 
 const (
-	// recountInterval replaces pollInterval while a count is not accepted yet.
+	// recountInterval replaces pollInterval while a change is under way.
 	recountInterval = 250 * time.Millisecond
-	// rolloutDelay is how long a process with another list and fewer names has the first chance.
-	rolloutDelay = 2 * time.Second
-	// idleExtraInterval is how often the extra locks are tried although nothing has changed.
-	idleExtraInterval = 30 * time.Second
+	// idleInterval is how often a process looks for changes of which it has had no sign.
+	idleInterval = 30 * time.Second
+	// freedInterval is how often the freed lock is read, and announceFor how long it is held.
+	freedInterval = 2 * pollInterval
+	announceFor   = freedInterval + pollInterval
+	// settleTime is how long all processes usually take to act on a change.
+	settleTime = 5 * time.Second
 )
 
 // balancer applies the rules for one call of Spread, in one goroutine.
 type balancer struct {
-	names   []string // in order
-	hung    []string // those that are left out of the list for now
+	names   nameList
+	lists   chan nameList
 	log     *slog.Logger
 	members *membership
 	workers *workers
-	count   peerCount
-	search  search
 
-	countDue     time.Time
-	extraTried   time.Time
-	failed       time.Time // when a request last failed
-	afterRollout delay
+	count     peerCount
+	admission admission
+	shares    shares
+	search    search
+	free      freeNames
+	failed    failedNames
+
+	countDue    time.Time
+	countFailed bool
+	lastError   time.Time
+
+	groupChanged, listChanged time.Time
+
+	announceUntil time.Time // this process holds the freed lock until then
+	announcedAt   time.Time // when that lock was last seen held
+	removalDue    time.Time // when to announce names that have left the list
+	hung          int       // workers that were announced
 }
 
 func (b *balancer) run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer func() {
-		cancel()
-		b.members.leavePeers(ctx)
-		b.workers.wait()
-		b.members.group.release(ctx) // last, so that the others search again for names that stopped late
-	}()
+	b.admission = admission{started: time.Now(), waitingSince: time.Now()}
+	b.search.restart(settleTime)
 	for {
 		due, err := b.step(ctx)
 		switch {
@@ -64,10 +75,10 @@ func (b *balancer) run(ctx context.Context) error {
 		case !isTemporary(err) && !b.survivesRefusal(err):
 			return err
 		default:
-			if time.Since(b.failed) > time.Minute {
+			if time.Since(b.lastError) > time.Minute {
 				b.log.WarnContext(ctx, "leader: cannot balance the names, retrying", "err", err)
 			}
-			b.failed = time.Now()
+			b.lastError = time.Now()
 		}
 		b.sleep(ctx, due)
 	}
@@ -76,25 +87,24 @@ func (b *balancer) run(ctx context.Context) error {
 // survivesRefusal reports whether err is a refusal of a process that still leads. Held locks may
 // outlast a password or a right, and a leader in Run goes on too.
 func (b *balancer) survivesRefusal(err error) bool {
-	return errors.Is(err, lock.ErrRefused) && b.held() > 0
+	return errors.Is(err, lock.ErrRefused) && len(b.workers.byName) > b.workers.hung()
 }
 
 // sleep returns at the time due, or sooner if there is a reason for another step.
 func (b *balancer) sleep(ctx context.Context, due time.Time) {
+	var lost <-chan struct{}
+	if active := b.members.active; active.isHeld() {
+		lost = active.handle.Context().Done()
+	}
 	for {
 		select {
 		case w := <-b.workers.ended:
-			delete(b.workers.byName, w.name)
-			if w.stopped.IsZero() {
-				b.search.addLost(w.name)
-			} else if time.Since(w.stopped) > stopWithin {
-				b.members.group.release(ctx) // until the next count: a change restarts the others' search
-			}
-			b.search.restart(b.searchTime())
+			b.noteEnd(ctx, w)
 			due = time.Now().Add(shortestPause / 10) // many end together
 			continue
-		case <-b.members.peers.ended():
-			b.members.peers.release(ctx)
+		case names := <-b.lists:
+			b.setNames(ctx, names)
+		case <-lost:
 			b.countDue = time.Now()
 		case <-time.After(time.Until(due)):
 		case <-ctx.Done():
@@ -105,154 +115,184 @@ func (b *balancer) sleep(ctx context.Context, due time.Time) {
 
 // step returns the time of the next step.
 func (b *balancer) step(ctx context.Context) (time.Time, error) {
+	var err error
 	if !time.Now().Before(b.countDue) {
-		if err := b.recount(ctx); err != nil {
-			b.count.interrupted, b.countDue = true, time.Time{} // each step begins with a count
-			return time.Now().Add(pollInterval / 2), err
+		err = b.recount(ctx)
+		if b.countFailed = err != nil; b.countFailed {
+			b.count.interrupted, b.countDue = true, time.Now().Add(pollInterval/2)
 		}
+		b.reviewFailures()
 	}
-	if b.count.n == 0 {
-		return b.countDue, nil
-	}
-	if err := b.updateExtra(ctx); err != nil {
+	if b.count.n == 0 && time.Since(b.admission.started) < maxDelay {
 		return b.countDue, err
 	}
-	if b.isCountStale() { // the try hung through an outage, and may have taken a peer's lock
-		b.members.limitExtra(ctx, 0)
-		return b.countDue, nil
+	if !b.countFailed {
+		err = worse(b.balance(ctx), b.signal(ctx))
 	}
-	if !b.count.isRecovering() {
-		b.workers.stopAbove(b.share())
-	}
-	return b.take(ctx)
+	due, takeErr := b.take(ctx)
+	return earlier(due, b.countDue), worse(err, takeErr)
 }
 
-// recount reads who is in the group, and restarts the search if that has changed.
+// recount reads the state of the group, and restarts the search if names may have become free.
 func (b *balancer) recount(ctx context.Context) error {
-	b.leaveOutHung(ctx)
 	m := b.members
-	if m.peers.handle.Err() != nil {
-		b.count.interrupted = true
-	}
 	if err := m.join(ctx); err != nil {
 		return err
 	}
-	changed, err := m.read(ctx, &m.peers)
+	if err := b.updateActive(ctx); err != nil {
+		return err
+	}
+	active, err := m.read(ctx, &m.active)
 	if err != nil {
 		return err
 	}
 	if b.isCountStale() { // also if no request failed, or the last outage has just ended
 		b.count.interrupted, b.count.afterOutage = true, delay{}
 	}
-	before, interval := b.count, recountInterval
-	if b.count.observe(max(1, len(m.peers.holders)), time.Now()) {
-		interval = pollInterval
-		changed = changed || before.interrupted || before.n != b.count.n
+	if err := b.readFreed(ctx, len(active.left) > 0); err != nil {
+		return err
 	}
-	b.countDue = time.Now().Add(interval)
-	if b.count.n == 0 || !changed && b.held() >= b.share() {
+	var all change
+	starting := b.count.n == 0 || time.Since(b.count.first) < startDelay
+	if starting || active.any() || len(m.all.holders) != len(m.active.holders) || b.admission.isPaused() || time.Since(m.all.readAt) >= idleInterval {
+		if all, err = m.read(ctx, &m.all); err != nil {
+			return err
+		}
+	}
+	if len(active.left)+len(all.left) > 0 {
+		b.noteDepartures(ctx, active, all)
+		b.search.restart(b.searchTime())
+	}
+	if len(active.left) > 0 {
+		b.search.lastPass = time.Time{} // its names may be in nobody's share
+	}
+
+	seen := len(m.active.holders)
+	if starting { // leave names for those that are about to become active
+		coming := m.all.seenAfter(time.Now().Add(-startDelay))
+		if b.count.n > 0 {
+			coming -= m.all.seenAfter(b.count.first)
+		}
+		seen = max(seen, min(seen+coming, len(m.all.holders)))
+	}
+	before := b.count
+	accepted := b.count.observe(max(1, seen), time.Now())
+	if accepted && (active.any() || before.interrupted || before.n != b.count.n) {
+		b.groupChanged = time.Now()
+		if before.interrupted || b.missing() > 0 {
+			b.search.restart(b.searchTime())
+		}
+	}
+	b.countDue = time.Now().Add(pollInterval)
+	if !accepted || starting || time.Since(b.groupChanged) < pollInterval {
+		b.countDue = time.Now().Add(recountInterval)
+	}
+	return nil
+}
+
+// readFreed restarts the search if another process has given names up.
+func (b *balancer) readFreed(ctx context.Context, now bool) error {
+	freed := &b.members.freed
+	if !now && b.missing() <= 0 && time.Since(freed.readAt) < freedInterval {
 		return nil
 	}
-	groupChanged, err := m.read(ctx, &m.group)
-	if changed || groupChanged {
-		b.search.restart(b.searchTime())
-		b.afterRollout.start(rolloutDelay)
+	if _, err := b.members.read(ctx, freed); err != nil {
+		return err
 	}
-	return err
+	if freed.others() > 0 {
+		b.announcedAt = time.Now()
+		b.search.restart(0)
+	}
+	return nil
+}
+
+// signal takes and releases the locks that tell the others what this process needs.
+func (b *balancer) signal(ctx context.Context) error {
+	m, now := b.members, time.Now()
+	if !b.removalDue.IsZero() && now.After(b.removalDue) {
+		b.removalDue = time.Time{}
+		b.announce(0)
+	}
+	hung := b.workers.hung()
+	if hung > b.hung || hung > 0 && b.count.isRecovering() {
+		b.announce(m.ttl) // the store may keep a lost lock for so long
+	}
+	b.hung = hung
+	asks := b.asks(ctx)
+	pauses := b.admission.isPaused() || asks && now.Before(b.admission.firstShareUntil)
+	return worse(m.hold(ctx, &m.paused, pauses), m.hold(ctx, &m.wanted, asks), m.hold(ctx, &m.freed, now.Before(b.announceUntil)))
+}
+
+// announce makes the others search for names that become free within d.
+func (b *balancer) announce(d time.Duration) {
+	b.announceUntil = later(b.announceUntil, time.Now().Add(d+announceFor))
+}
+
+// noteEnd sees to it that the name of w gets a leader again.
+func (b *balancer) noteEnd(ctx context.Context, w *worker) {
+	delete(b.workers.byName, w.name)
+	switch {
+	case !b.names.has(w.name): // others may still list it
+		if b.removalDue.IsZero() {
+			b.removalDue = time.Now().Add(announceFor + b.passInterval())
+		}
+	case w.gaveUp:
+		b.log.WarnContext(ctx, "leader: work keeps failing, offering its name to other processes", "name", w.name)
+		b.failed.add(w.name)
+		b.noteFree(w.name, takeFreeAfter)
+		b.announce(0)
+	case w.stopped:
+		b.noteFree(w.name, takeBackAfter)
+		if time.Since(b.groupChanged) > settleTime {
+			b.announce(0)
+		}
+	default:
+		b.search.addLost(w.name)
+		b.search.restart(b.searchTime())
+	}
+}
+
+func (b *balancer) setNames(ctx context.Context, names nameList) {
+	if slices.Equal(names, b.names) {
+		return
+	}
+	before := b.names
+	b.names, b.listChanged = names, time.Now()
+	for _, name := range names {
+		if !before.has(name) && b.workers.byName[name] == nil && b.count.n > 0 {
+			b.noteFree(name, takeFreeAfter)
+		}
+	}
+	for name, w := range b.workers.byName {
+		if !names.has(name) {
+			w.stop()
+		}
+	}
+	removed := func(name string, _ time.Time) bool { return !names.has(name) }
+	maps.DeleteFunc(b.free.due, removed)
+	maps.DeleteFunc(b.failed.until, removed)
+	b.resize(ctx, len(before))
 }
 
 // isCountStale reports whether the last count is so old that the locks of live peers may have expired.
 func (b *balancer) isCountStale() bool {
-	return time.Since(b.count.seenAt) >= max(b.members.peers.handle.TTL()/2, 3*pollInterval)
-}
-
-// leaveOutHung takes the names whose work hangs out of this process's list, so that rule 2 gives
-// them to others.
-func (b *balancer) leaveOutHung(ctx context.Context) {
-	hung := b.workers.hungNames()
-	if slices.Equal(hung, b.hung) {
-		return
-	}
-	b.hung, b.count = hung, peerCount{}
-	b.members.leavePeers(ctx)
-	b.members.peers.name = b.members.peersName(slices.DeleteFunc(slices.Clone(b.names), func(name string) bool {
-		_, found := slices.BinarySearch(hung, name)
-		return found
-	}))
+	return b.count.n > 0 && time.Since(b.count.seenAt) >= max(b.members.ttl/2, 3*pollInterval)
 }
 
 // searchTime is how long after a change names may still become free. The locks of a dead process
 // expire as far apart as it renewed them.
-func (b *balancer) searchTime() time.Duration {
-	return b.members.peers.handle.TTL()/2 + stopWithin
-}
+func (b *balancer) searchTime() time.Duration { return b.members.ttl/2 + stopWithin }
 
-func (b *balancer) listed() int { return len(b.names) - len(b.hung) }
-
-// held includes the names whose work was stopped, and has not returned.
-func (b *balancer) held() int { return len(b.workers.byName) - len(b.hung) }
-
-func (b *balancer) share() int {
-	if b.members.extra != nil {
-		return b.listed()/b.count.n + 1
-	}
-	return b.listed() / b.count.n
-}
-
-// updateExtra gives up or tries for an extra lock.
-func (b *balancer) updateExtra(ctx context.Context) error {
-	remainder := b.listed() % b.count.n
-	b.members.limitExtra(ctx, remainder)
-	if b.members.extra != nil || !b.wantsExtra() {
-		return nil
-	}
-	b.extraTried = time.Now()
-	return b.members.tryExtra(ctx, remainder)
-}
-
-// wantsExtra lets those go first that have a name of the remainder, or had one before an outage.
-func (b *balancer) wantsExtra() bool {
-	interval := idleExtraInterval
-	if b.search.isFast() {
-		interval = pollInterval / 2
-	}
-	switch {
-	case len(b.workers.running()) > b.share():
-		return true
-	case b.held() < b.share() || time.Since(b.extraTried) < interval:
-		return false
-	case b.count.isRecovering():
-		return len(b.search.lost) > 0
-	}
-	return b.count.seen == b.count.n && time.Since(b.count.grew) >= pollInterval
-}
-
-// take tries one batch of names, if some are missing. It returns the time of the next step.
-func (b *balancer) take(ctx context.Context) (time.Time, error) {
-	s, share := &b.search, b.share()
-	if b.afterRollout.lasts() && b.members.listsDiffer() && !b.count.isRecovering() {
-		share = min(share, (b.listed()-1)/len(b.members.group.holders)+1)
-	}
-	missing := share - b.held()
-	if !b.count.isRecovering() && (missing <= 0 || !s.isFast()) {
-		s.lost = nil
-	}
-	switch {
-	case missing <= 0:
-		s.queue = nil
-		return b.countDue, nil
-	case time.Now().Before(s.due):
-		return slices.MinFunc([]time.Time{s.due, b.countDue}, time.Time.Compare), nil
-	case len(s.queue) == 0:
-		s.beginPass(b.workers.without(b.names), b.count.isRecovering())
-	}
-	taken, err := b.workers.take(ctx, s.batch(missing, b.held()), missing)
-	if len(taken) > 0 {
-		if !s.isFast() { // a process may be leaving, which the group's lock shows only later
-			b.afterRollout.start(rolloutDelay)
+// worse returns an error that is not temporary, or else any.
+func worse(errs ...error) (worst error) {
+	for _, err := range errs {
+		if err != nil && (worst == nil || isTemporary(worst) && !isTemporary(err)) {
+			worst = err
 		}
-		s.speedUp(b.searchTime())
 	}
-	s.record(taken, err != nil, b.countDue)
-	return time.Now(), err
+	return worst
 }
+
+func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }
+
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }

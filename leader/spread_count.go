@@ -3,11 +3,9 @@ package leader
 import "time"
 
 const (
-	// A higher count is used once it has not changed for growthDelay, and the first count after
-	// startDelay. So the peers give up names at about the time at which a new process looks for them.
-	growthDelay = 500 * time.Millisecond
-	startDelay  = pollInterval + growthDelay
-	maxDelay    = 4 * time.Second
+	// The first count is used once it has not risen for startDelay, or after maxDelay.
+	startDelay = entryDelay + recountInterval
+	maxDelay   = 4 * time.Second
 	// reconnectTimeout is how long a process waits for its peers after an outage.
 	reconnectTimeout = 5 * time.Second
 )
@@ -16,13 +14,14 @@ const (
 // number with a delay where that may be temporary, since each change moves names.
 type peerCount struct {
 	n           int       // 0 until the first count is accepted
+	first       time.Time // when that was
 	grew        time.Time // when n last rose
 	interrupted bool      // the store failed, and no count was accepted since
 	afterOutage delay     // peers that still count may yet have to take their locks again
 
 	seen   int // the store's number
 	seenAt time.Time
-	stable time.Duration // for how long seen has not changed
+	stable time.Duration // for how long seen has not risen
 	waited time.Duration // for how long seen has not been n
 }
 
@@ -33,12 +32,15 @@ func (c *peerCount) observe(seen int, now time.Time) bool {
 		c.waited += passed
 	}
 	c.stable += passed
-	if seen != c.seen {
+	if seen > c.seen {
 		c.stable = 0
 	}
 	c.seen, c.seenAt = seen, now
 	if !c.isReliable() {
 		return false
+	}
+	if c.n == 0 {
+		c.first = now
 	}
 	if seen > c.n {
 		c.grew = now
@@ -56,8 +58,6 @@ func (c *peerCount) isReliable() bool {
 		return c.stable >= startDelay || c.waited >= maxDelay
 	case c.isRecovering():
 		return c.seen == c.n || c.waited >= reconnectTimeout
-	case c.seen > c.n:
-		return c.stable >= growthDelay || c.waited >= maxDelay
 	}
 	return true
 }

@@ -21,6 +21,7 @@ import (
 
 const (
 	evenWithin  = 5 * time.Second
+	newFor      = 5 * time.Minute                 // a process that dies sooner pauses hand-overs
 	expiryLimit = lock.DefaultTTL + 5*time.Second // with the grace period
 )
 
@@ -38,6 +39,7 @@ type group struct {
 	leaders map[string]*member
 	tokens  map[string]lock.Token
 	terms   int
+	starts  map[string]int // terms by name
 	log     bytes.Buffer
 }
 
@@ -48,6 +50,7 @@ type member struct {
 	refused atomic.Bool  // its reads
 	claims  atomic.Int64 // with reads
 	locker  lock.Locker
+	lists   chan []string
 	cancel  context.CancelFunc
 }
 
@@ -84,7 +87,7 @@ func shards(n int) []string {
 
 func newGroup(t *testing.T) *group {
 	t.Cleanup(func() { time.Sleep(time.Second) }) // for requests that are under way when Close gives up
-	g := &group{t: t, store: memory.NewStore(), leaders: map[string]*member{}, tokens: map[string]lock.Token{}}
+	g := &group{t: t, store: memory.NewStore(), leaders: map[string]*member{}, tokens: map[string]lock.Token{}, starts: map[string]int{}}
 	g.work = func(ctx context.Context, _ *member, _ string) error {
 		<-ctx.Done()
 		time.Sleep(50 * time.Millisecond)
@@ -108,7 +111,7 @@ func (g *group) logged(text string) int {
 
 func (g *group) join(names []string) *member {
 	ctx, cancel := context.WithCancel(g.t.Context())
-	m := &member{Store: g.store, cancel: cancel}
+	m := &member{Store: g.store, cancel: cancel, lists: make(chan []string)}
 	m.locker = g.open(m)
 	g.members = append(g.members, m)
 	var running sync.WaitGroup
@@ -118,7 +121,7 @@ func (g *group) join(names []string) *member {
 			g.begin(m, name, term)
 			defer g.end(m, name)
 			return g.work(ctx, m, name)
-		}, g.opts...)
+		}, append(slices.Clip(g.opts), leader.NamesFrom(m.lists))...)
 		if left := g.namesOf(m); err != nil || len(left) > 0 {
 			g.t.Errorf("Spread returned %v, with work on %v", err, left)
 		}
@@ -147,6 +150,7 @@ func (g *group) begin(m *member, name string, term leader.Term) {
 	}
 	g.leaders[name], g.tokens[name] = m, term.Token
 	g.terms++
+	g.starts[name]++
 }
 
 func (g *group) end(m *member, name string) {
@@ -163,6 +167,21 @@ func (g *group) leave(m *member) int {
 	g.members = slices.DeleteFunc(g.members, func(other *member) bool { return other == m })
 	m.cancel()
 	return had
+}
+
+func (g *group) kill(m *member) int {
+	m.cut.Store(true)
+	return g.leave(m)
+}
+
+// restarts counts the terms of names, apart from the first of each.
+func (g *group) restarts(names []string) (n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, name := range names {
+		n += max(0, g.starts[name]-1)
+	}
+	return n
 }
 
 func (g *group) assignment() map[string]*member {
@@ -203,5 +222,23 @@ func (g *group) expectEven(event string, d time.Duration, names, terms int) {
 	}
 	if got := g.newTerms(); terms >= 0 && got != terms {
 		g.t.Errorf("%s began %d terms, want %d", event, got, terms)
+	}
+}
+
+// expectShortGaps watches names for d. Each may be offered a few times to processes that do not list it.
+func (g *group) expectShortGaps(names []string, d time.Duration) {
+	g.t.Helper()
+	const interval = 100 * time.Millisecond
+	gap, total := make([]time.Duration, len(names)), make([]time.Duration, len(names))
+	for range d / interval {
+		time.Sleep(interval)
+		leaders := g.assignment()
+		for i, name := range names {
+			if leaders[name] != nil {
+				gap[i] = 0
+			} else if gap[i], total[i] = gap[i]+interval, total[i]+interval; gap[i] > evenWithin || total[i] > 3*evenWithin {
+				g.t.Fatalf("%s has had no leader for %v, and for %v in all", name, gap[i], total[i])
+			}
+		}
 	}
 }

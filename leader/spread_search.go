@@ -16,15 +16,17 @@ const (
 	maxPassPause = 2 * time.Second
 )
 
-// search decides which names a process tries while it has too few, and when. No store tells which
-// names are free, so a pass tries them all, in random order. After a change it does so at full
-// speed. Later it slows down: the missing names may stay with a process that has another list.
+// search decides in which order and batches a process tries names. No store tells which names are
+// free, so a pass tries them all, in random order. After a change it does so at full speed.
 type search struct {
 	lost map[string]bool // names that this process had, which come first
 
-	fastUntil time.Time
-	due       time.Time // of the next batch
-	pause     backoff.Exponential
+	changesUntil time.Time // names may become free until then
+	covered      time.Time // when the last complete pass began
+	due          time.Time // of the next fast batch
+	pause        backoff.Exponential
+
+	lastBatch, lastTake, lastPass time.Time
 
 	failures int // of batches since the restart
 	pass
@@ -32,84 +34,99 @@ type search struct {
 
 // pass is one try of each name.
 type pass struct {
+	began        time.Time
 	queue        []string // the rest
 	tried, found int
 	lastFind     int  // tried, when a name was last found
-	fast         bool // it began at full speed, and so it ends
 	failed       bool // a try has failed, so another pass must follow
 }
 
-// restart begins a pass at once, and keeps the search fast for d.
+// restart is for names that may have become free, or may do so within d.
 func (s *search) restart(d time.Duration) {
-	s.queue, s.due, s.failures = nil, time.Now(), 0
-	s.speedUp(d)
-}
-
-func (s *search) speedUp(d time.Duration) {
-	s.fastUntil = time.Now().Add(d)
+	s.prolong(d)
+	s.due, s.failures = time.Now(), 0
+	s.tried, s.found, s.lastFind = 0, 0, 0
 	s.pause = backoff.Exponential{Min: minPassPause, Max: maxPassPause}
 }
 
-func (s *search) isFast() bool { return time.Now().Before(s.fastUntil) || s.fast && len(s.queue) > 0 }
+func (s *search) prolong(d time.Duration) {
+	if !s.isFast() {
+		s.queue, s.lastPass = nil, time.Time{}
+		s.pause.Reset()
+	}
+	s.changesUntil = later(s.changesUntil, time.Now().Add(d))
+}
+
+func (s *search) isRecent() bool { return time.Now().Before(s.changesUntil) }
+
+func (s *search) isFast() bool { return !s.covered.After(s.changesUntil) }
 
 func (s *search) addLost(name string) {
 	if s.lost == nil {
 		s.lost = make(map[string]bool)
 	}
-	s.lost[name] = true
+	s.lost[name], s.queue = true, nil
 }
 
-// beginPass queues those of names that were lost, and then the others unless onlyLost is set.
-func (s *search) beginPass(names []string, onlyLost bool) {
+// beginPass queues those of names that were lost, and then the others.
+func (s *search) beginPass(names []string) {
+	if !s.isFast() {
+		s.lost = nil
+	}
 	var lost, others []string
-	for _, i := range newRand().Perm(len(names)) {
-		if s.lost[names[i]] {
-			lost = append(lost, names[i])
-		} else if !onlyLost {
-			others = append(others, names[i])
+	for _, name := range shuffled(names) {
+		if s.lost[name] {
+			lost = append(lost, name)
+		} else {
+			others = append(others, name)
 		}
 	}
-	if onlyLost {
-		s.pause.Reset()
-	}
-	s.pass = pass{queue: append(lost, others...), fast: s.isFast()}
+	s.pass = pass{began: time.Now(), queue: append(lost, others...)}
 }
 
 // batch returns the next names to try. It is so small that it seldom finds more than are missing:
 // the surplus would be given back after others had seen it held.
 func (s *search) batch(missing, held int) []string {
 	n := max(minBatch, held/5)
-	if s.isFast() {
+	if s.isFast() && missing > 0 {
 		n = max(missing, missing*min(maxBatch, s.tried/(2*s.found+1)), s.tried-s.lastFind)
 	}
-	n = min(n, max(minBatch, maxBatch>>s.failures), len(s.queue)) // a store near a limit may still serve fewer
+	n = min(n, s.largestBatch(), len(s.queue))
 	batch := s.queue[:n]
 	s.queue, s.tried = s.queue[n:], s.tried+n
 	return batch
 }
 
-// record takes the result of a batch, and sets the time of the next. A slow one follows the
-// next count.
-func (s *search) record(found []string, failed bool, nextCount time.Time) {
-	for _, name := range found {
-		delete(s.lost, name)
-	}
-	if len(found) > 0 {
-		s.found, s.lastFind = s.found+len(found), s.tried
+// largestBatch shrinks after failures, since a store near a limit may still serve fewer.
+func (s *search) largestBatch() int { return max(minBatch, maxBatch>>s.failures) }
+
+// record takes the result of a batch.
+func (s *search) record(taken int, failed bool) {
+	s.lastBatch = time.Now()
+	if taken > 0 { // more may follow
+		s.found, s.lastFind, s.lastTake = s.found+taken, s.tried, time.Now()
+		s.changesUntil = later(s.changesUntil, time.Now().Add(settleTime))
+		s.pause.Reset()
 	}
 	if failed {
 		s.failed = true
 		s.failures++
 	}
-	if next := time.Now().Add(2 * maxPassPause); s.fast && s.failed && next.After(s.fastUntil) {
-		s.fastUntil = next
+	if len(s.queue) == 0 {
+		s.lastPass, s.due = time.Now(), time.Now().Add(s.pause.Next())
+		if !s.failed {
+			s.covered = s.began
+		}
 	}
-	switch {
-	case !s.isFast() || failed && len(found) == 0:
-		s.due = nextCount
-	case len(s.queue) == 0:
-		s.due = time.Now().Add(s.pause.Next())
+	if failed && taken == 0 {
+		s.due = time.Now().Add(pollInterval)
 	}
+}
+
+// shuffled reorders names in place.
+func shuffled(names []string) []string {
+	newRand().Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names
 }
 
 // newRand is seeded through package backoff, whose source the simulator controls.

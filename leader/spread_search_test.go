@@ -10,12 +10,12 @@ import (
 func TestSearch_LastNameIsMissing_TakesFewBatches(t *testing.T) {
 	var s search
 	s.restart(time.Hour)
-	s.beginPass(make([]string, 2400), false)
-	s.record(s.batch(maxBatch+1, 0), false, time.Time{})
+	s.beginPass(make([]string, 2400))
+	s.record(len(s.batch(maxBatch+1, 0)), false)
 	batches := 0
 	for ; len(s.queue) > 0; batches++ {
 		s.batch(1, maxBatch)
-		s.record(nil, false, time.Time{})
+		s.record(0, false)
 	}
 	if batches > 30 {
 		t.Errorf("%d batches for the rest of the pass", batches)
@@ -28,11 +28,11 @@ func TestSearch_SlowStoreFailsLargeBatches_StaysFastForOneWholePass(t *testing.T
 		s.restart(time.Second)
 		answered := 0
 		for passes := 0; s.isFast() && passes < 5; passes++ {
-			s.beginPass(make([]string, 3000), false)
+			s.beginPass(make([]string, 3000))
 			for answered = 0; len(s.queue) > 0 && s.isFast(); {
 				n := len(s.batch(3000, 0))
 				time.Sleep(time.Second)
-				s.record(nil, n > 20, time.Now())
+				s.record(0, n > 20)
 				if n <= 20 {
 					answered += n
 				}

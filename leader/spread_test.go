@@ -39,11 +39,11 @@ func TestSpread_JoinLeaveAndKill_MoveFewestNames(t *testing.T) {
 						slices.Reverse(names)
 						g.join(names)
 						g.expectEven("a join", evenWithin, n, n/len(g.members))
-					case random.IntN(2) == 0:
+					case random.IntN(3) > 0:
 						g.expectEven("a leave", evenWithin, n, g.leave(m))
 					default:
-						m.cut.Store(true)
-						g.expectEven("a kill", expiryLimit+evenWithin, n, g.leave(m))
+						time.Sleep(newFor)
+						g.expectEven("a kill", expiryLimit+evenWithin, n, g.kill(m))
 					}
 				}
 			})
@@ -134,26 +134,12 @@ func TestSpread_RolloutChangesList_EveryNameHasLeader(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				g := newGroup(t)
 				g.start(4, shards(12))
-				expectLeaders := func(names []string) {
-					t.Helper()
-					time.Sleep(evenWithin)
-					for _, name := range names {
-						if g.assignment()[name] == nil {
-							t.Errorf("%s has no leader", name)
-						}
-					}
-				}
 				for i := range 4 {
 					g.join(next)
-					expectLeaders(append(shards(12), next...))
-					g.newTerms()
-					time.Sleep(time.Minute)
-					if n := g.newTerms(); n > 0 {
-						t.Errorf("%d names moved while nothing changed", n)
-					}
+					g.expectShortGaps(append(shards(12), next...), time.Minute)
 					g.leave(g.members[0])
 					if i < 3 {
-						expectLeaders(append(shards(12), next...))
+						g.expectShortGaps(append(shards(12), next...), 2*evenWithin)
 					}
 				}
 				g.expectEven("the rollout", evenWithin, len(next), -1)
@@ -204,20 +190,20 @@ func TestSpread_WorkFails_OnlyItsNameRestarts(t *testing.T) {
 		var calls atomic.Int32
 		usual := g.work
 		g.work = func(ctx context.Context, m *member, name string) error {
-			if name == "shard-3" && calls.Add(1) <= 8 {
+			if name == "shard-3" && calls.Add(1) <= 6 {
 				return fmt.Errorf("no such tenant: %w", lock.ErrInvalid)
 			}
 			return usual(ctx, m, name)
 		}
 		g.join(shards(12))
 		g.join(shards(12))
-		time.Sleep(10 * time.Second)
-		if n := calls.Load(); n != 7 {
-			t.Errorf("%d calls in 10 s, want 7", n)
+		time.Sleep(5 * time.Second)
+		if n := calls.Load(); n != 6 {
+			t.Errorf("%d calls in 5 s, want 6", n)
 		}
-		g.expectEven("the failures", time.Minute, 12, 12+8)
-		if n := g.logged(`name=shard-3 err="no such tenant`); n != 8 {
-			t.Errorf("%d of 8 failures are logged", n)
+		g.expectEven("the failures", time.Minute, 12, 12+6)
+		if n := g.logged(`name=shard-3 err="no such tenant`); n != 6 {
+			t.Errorf("%d of 6 failures are logged", n)
 		}
 	})
 }
@@ -358,12 +344,44 @@ func TestSpread_OnTwoStores_CountsEachProcessOnce(t *testing.T) {
 	})
 }
 
+// renaming is a wrapper that gives each lock another name.
+type renaming struct{ lock.Locker }
+
+func (r renaming) Unwrap() lock.Locker { return r.Locker }
+
+func (r renaming) TryAcquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
+	return r.Locker.TryAcquire(ctx, fmt.Sprintf("%x", name), opts...)
+}
+
+func TestSpread_WrapperRenamesLocks_Balances(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.open = func(m *member) lock.Locker { return renaming{open(t, m)} }
+		g.start(2, shards(13))
+		g.join(shards(13))
+		g.expectEven("a join", evenWithin, 13, 4)
+	})
+}
+
+func TestSpread_NamesHeldByOthers_IsLogged(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		_, err := lock.TryAll(t.Context(), open(t, g.store), shards(4))
+		expect.OK(t, err)
+		g.join(shards(4))
+		time.Sleep(time.Minute)
+		if n := g.logged("another group"); n != 1 {
+			t.Errorf("%d warnings, want 1", n)
+		}
+	})
+}
+
 func TestSpread_LockerDefaults_DoNotKeepProcessInGroup(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
 		g.open = func(m *member) lock.Locker { return open(t, m, lock.WithToken(), lock.MinHold(time.Hour)) }
 		g.start(1, shards(4))
-		want := append(shards(4), "shards/members", "shards/members/f1a98f6c2e09c46e")
+		want := append(shards(4), "shards/members", "shards/members/_active")
 		if got := heldNames(t, g.members[0].locker); !slices.Equal(got, want) {
 			t.Errorf("the store has %q, want %q as in format.md", got, want)
 		}
@@ -432,6 +450,8 @@ func TestSpread_BadInput_IsRefusedBeforeWork(t *testing.T) {
 		{l, "g", []string{"g/members"}, nil, lock.ErrInvalid, "reserved"},
 		{l, "g", shards(1), []leader.Option{leader.StopWithin(5)}, lock.ErrInvalid, "add a unit"},
 		{l, "g", shards(1), []leader.Option{leader.LockOptions(lock.TTL(30))}, lock.ErrInvalid, "add a unit"},
+		{l, "g", []string{"g/members/_active"}, nil, lock.ErrInvalid, "reserved"},
+		{l, "g", shards(1), []leader.Option{leader.NamesFrom(nil)}, lock.ErrInvalid, "nil channel"},
 		{blind, "g", shards(1), nil, lock.ErrUnsupported, "Redis"},
 	} {
 		err := leader.Spread(expect.Context(t), c.locker, c.group, c.names, func(context.Context, string, leader.Term) error {

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -12,6 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/engine/optional"
+	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
 type workFunc = func(ctx context.Context, name string, t Term) error
@@ -27,59 +27,72 @@ type workers struct {
 	ended   chan *worker
 }
 
-// worker leads one name, term after term, until it is stopped or does not get the lock again.
+// worker leads one name, term after term, until it is stopped, gives up or does not get the lock again.
 type worker struct {
-	name    string
-	number  int // greater for a later worker
-	cancel  context.CancelFunc
-	stopped time.Time   // zero unless the name is to move
-	hung    atomic.Bool // with MayOverlap: the work has long outlived its lock
+	name   string
+	number int // greater for a later worker
+	opts   []lock.Option
+	cancel context.CancelFunc
+
+	// These belong to the balancer.
+	stopped  bool // the name is to move, or has left the list
+	leftOver bool // no other process wanted the name
+
+	health    health
+	mayGiveUp atomic.Bool
+	hung      atomic.Bool // with MayOverlap: the work has long outlived its lock
+	gaveUp    bool        // is read once the worker has ended
+}
+
+func (w *worker) stop() {
+	w.stopped = true
+	w.cancel()
 }
 
 func newWorkers(c *candidate, work workFunc, log *slog.Logger) *workers {
 	return &workers{candidate: c, work: work, log: log, byName: make(map[string]*worker), ended: make(chan *worker)}
 }
 
-// take tries all names at once, and starts workers for at most limit of them, which it returns.
-func (ws *workers) take(ctx context.Context, names []string, limit int) (taken []string, err error) {
+// try tries all names at once, and calls shouldStart with each result. It releases the locks for
+// which it starts no worker.
+func (ws *workers) try(ctx context.Context, names []string, labelled bool, shouldStart func(name string, err error) bool) {
 	type result struct {
 		name string
 		h    *lock.Handle
 		err  error
 	}
+	opts := ws.opts
+	if labelled {
+		opts = slices.Clip(append(opts, settings.Publish()))
+	}
 	results := make(chan result)
 	for _, name := range names {
 		go func() {
-			h, err := ws.locker.TryAcquire(ctx, name, ws.opts...)
+			h, err := ws.locker.TryAcquire(ctx, name, opts...)
 			results <- result{name, h, err}
 		}()
 	}
 	var surplus lock.Handles
 	for range names {
-		switch r := <-results; {
-		case r.err == nil && len(taken) < limit && ctx.Err() == nil:
-			taken = append(taken, r.name)
-			ws.start(ctx, r.name, r.h)
-		case r.err == nil:
+		if r := <-results; shouldStart(r.name, r.err) {
+			ws.start(ctx, &worker{name: r.name, opts: opts}, r.h)
+		} else if r.err == nil {
 			surplus = append(surplus, r.h)
-		case !errors.Is(r.err, lock.ErrHeld) && (err == nil || isTemporary(err)):
-			err = r.err
 		}
 	}
 	optional.SkipMinHold(surplus)
 	_ = surplus.Release(ctx) // it goes on in the background
-	return taken, err
 }
 
-func (ws *workers) start(ctx context.Context, name string, h *lock.Handle) {
-	ctx, cancel := context.WithCancel(ctx)
+func (ws *workers) start(ctx context.Context, w *worker, h *lock.Handle) {
 	ws.started++
-	w := &worker{name: name, number: ws.started, cancel: cancel}
-	ws.byName[name] = w
+	w.number = ws.started
+	ctx, w.cancel = context.WithCancel(ctx)
+	ws.byName[w.name] = w
 	go func() {
-		defer func() { go func() { ws.ended <- w }() }() // also after Goexit, and without delaying a panic
-		defer cancel()
 		ws.lead(ctx, w, h)
+		w.cancel()
+		ws.ended <- w
 	}()
 }
 
@@ -89,25 +102,36 @@ func (ws *workers) lead(ctx context.Context, w *worker, h *lock.Handle) {
 	for {
 		err := optional.Hold(ctx, h, func(term context.Context, h *lock.Handle) error {
 			began := time.Now()
-			ws.call(term, w, h)
-			if time.Since(began) >= longestPause {
+			w.health.begin()
+			err := ws.call(term, w, h)
+			long := time.Since(began) >= longestPause
+			if long {
 				pause.Reset()
 			}
-			// The lock is kept, or two processes could count the name, and leave another without a leader.
-			backoff.Sleep(term, pause.NextLimit())
+			released := errors.Is(h.Err(), lock.ErrReleased) && !wasClosed(h) // by the work itself
+			if released {
+				term = ctx
+			}
+			if term.Err() != nil {
+				return h.Err()
+			}
+			failed := err != nil || !long
+			if w.gaveUp = (w.health.end(failed) || failed && released) && w.mayGiveUp.Load(); !w.gaveUp {
+				backoff.Sleep(term, pause.NextLimit()) // with the lock, so that one failure moves nothing
+			}
 			return h.Err()
 		})
-		if err != nil && !backoff.Sleep(ctx, shortestPause) || ctx.Err() != nil {
+		if w.gaveUp || err != nil && !backoff.Sleep(ctx, shortestPause) || ctx.Err() != nil {
 			return
 		}
-		if h, err = ws.locker.TryAcquire(ctx, w.name, ws.opts...); err != nil {
+		if h, err = ws.locker.TryAcquire(ctx, w.name, w.opts...); err != nil {
 			return // the balancer tries again, and reports errors
 		}
 	}
 }
 
 // call runs the work for one term.
-func (ws *workers) call(ctx context.Context, w *worker, h *lock.Handle) {
+func (ws *workers) call(ctx context.Context, w *worker, h *lock.Handle) (err error) {
 	if ws.mayOverlap {
 		defer w.hung.Store(false)
 		defer ws.whenOverdue(h.Context(), func() {
@@ -123,50 +147,36 @@ func (ws *workers) call(ctx context.Context, w *worker, h *lock.Handle) {
 		}
 	})()
 	token, _ := h.Token()
-	if err := ws.work(ctx, w.name, Term{Token: token}); isFailure(ctx, h, err) {
+	returned := make(chan struct{})
+	go func() { // so that runtime.Goexit ends only the call
+		defer close(returned)
+		err = ws.work(ctx, w.name, Term{Token: token})
+	}()
+	if <-returned; isFailure(ctx, h, err) {
 		ws.log.ErrorContext(ctx, "leader: work failed", "name", w.name, "err", err)
 	}
+	return err
 }
 
 // running returns the workers that were not stopped and do not hang.
 func (ws *workers) running() []*worker {
 	var all []*worker
 	for _, w := range ws.byName {
-		if w.stopped.IsZero() && !w.hung.Load() {
+		if !w.stopped && !w.hung.Load() {
 			all = append(all, w)
 		}
 	}
 	return all
 }
 
-// stopAbove stops the newest workers, so that n keep running.
-func (ws *workers) stopAbove(n int) {
-	all := ws.running()
-	if len(all) <= n {
-		return
-	}
-	slices.SortFunc(all, func(a, b *worker) int { return cmp.Compare(a.number, b.number) })
-	for _, w := range all[n:] {
-		w.stopped = time.Now()
-		w.cancel()
-	}
-}
-
-// hungNames returns the names of the workers that hang, in order.
-func (ws *workers) hungNames() []string {
-	var names []string
-	for name, w := range ws.byName {
+// hung is the number of workers that hang.
+func (ws *workers) hung() (n int) {
+	for _, w := range ws.byName {
 		if w.hung.Load() {
-			names = append(names, name)
+			n++
 		}
 	}
-	slices.Sort(names)
-	return names
-}
-
-// without returns those of names that have no worker.
-func (ws *workers) without(names []string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return ws.byName[name] != nil })
+	return n
 }
 
 // wait returns when all workers have ended.
