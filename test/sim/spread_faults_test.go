@@ -16,7 +16,7 @@ const longestCall = 15 * time.Second
 // stormRound has only some kinds of faults, so that a few kinds do not hide the others.
 func (g *spreadGroup) stormRound() {
 	kinds := []spreadFault{
-		g.joinOrLeave, g.restart, g.replaceList, g.closeLocker, g.pause, g.partition, g.refuse,
+		g.joinOrLeave, g.restart, g.replaceList, g.updateList, g.crashAtStart, g.closeLocker, g.pause, g.partition, g.refuse,
 		g.pauseServer, g.breakLock, g.failWork, g.slowWork,
 	}
 	g.r.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
@@ -31,7 +31,7 @@ func (g *spreadGroup) stormRound() {
 	}
 	time.Sleep(time.Until(end))
 	g.setLossy(false)
-	g.expectSettled("the faults", longestCall+g.expiry()+evenWithin)
+	g.expectRecovery("the faults", longestCall+g.expiry()+evenWithin)
 }
 
 func (g *spreadGroup) setLossy(lossy bool) {
@@ -75,6 +75,27 @@ func (g *spreadGroup) replaceList(p *process, d time.Duration) {
 	g.restart(p, d)
 }
 
+func (g *spreadGroup) updateList(p *process, _ time.Duration) {
+	g.changeList()
+	g.send(p, oneOf(g.r, g.list, g.list, nil))
+}
+
+func (g *spreadGroup) send(p *process, names []string) {
+	g.note("%s gets %s", p.name, describeList(names))
+	p.list = names
+	select {
+	case p.lists <- names:
+	case <-time.After(time.Second):
+		g.w.broke(RuleTrue, "", "%s does not receive its list", p.name)
+	}
+}
+
+func (g *spreadGroup) crashAtStart(*process, time.Duration) {
+	p := g.join()
+	time.Sleep(g.upTo(evenWithin))
+	g.kill(p)
+}
+
 func (g *spreadGroup) closeLocker(p *process, _ time.Duration) {
 	g.remove(p, "closes its Locker")
 	p.closed.Store(true)
@@ -110,6 +131,10 @@ func (g *spreadGroup) breakLock(*process, time.Duration) {
 func (g *spreadGroup) failWork(p *process, d time.Duration) {
 	g.note("some work of %s fails for %v", p.name, d)
 	p.failing.begin(d)
+	if d > giveUpAfter {
+		g.avoidedFor = min(max(2*g.avoidedFor, time.Minute), longestAdmissionPause)
+		g.avoidedUntil = later(g.avoidedUntil, time.Now().Add(d+g.avoidedFor))
+	}
 	for _, t := range g.terms.current() {
 		if t.p == p && g.w.upTo(2) == 0 {
 			t.fail()

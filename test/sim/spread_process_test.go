@@ -16,13 +16,15 @@ import (
 )
 
 // closeDelay is how long a Locker stays open after Spread, since Close would free what that has left.
-const closeDelay = 2 * time.Second
+const closeDelay = 4 * time.Second
 
 // process is one call of leader.Spread, with a Locker of its own.
 type process struct {
 	g      *spreadGroup
 	name   string
-	list   []string
+	list   []string // belongs to the goroutine of runSpread
+	lists  chan []string
+	size   int // of its first list
 	locker lock.Locker
 	cancel context.CancelFunc
 
@@ -48,31 +50,40 @@ func (g *spreadGroup) open(s driver.Store) lock.Locker {
 	return l
 }
 
-func (g *spreadGroup) join() {
+func (g *spreadGroup) join() *process {
 	g.started++
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{g: g, name: fmt.Sprint("p", g.started), list: g.list, cancel: cancel}
+	p := &process{g: g, name: fmt.Sprint("p", g.started), list: g.list, lists: make(chan []string, 1), size: len(g.list), cancel: cancel}
 	p.locker = g.open(p.wrap(g.store(g.started, &p.cut)))
 	g.live = append(g.live, p)
-	g.note("%s joins with %s to %s", p.name, p.list[0], p.list[len(p.list)-1])
+	g.note("%s joins with %s", p.name, describeList(p.list))
 	if g.w.flaw == "a join ends all terms" {
 		for _, t := range g.terms.current() {
 			t.fail()
 		}
 	}
-	g.exited.Go(func() { p.run(ctx) })
+	first := p.list
+	g.exited.Go(func() { p.run(ctx, first) })
+	return p
 }
 
-func (p *process) run(ctx context.Context) {
+func describeList(names []string) string {
+	if len(names) == 0 {
+		return "no names"
+	}
+	return names[0] + " to " + names[len(names)-1]
+}
+
+func (p *process) run(ctx context.Context, names []string) {
 	g := p.g
-	opts := []leader.Option{leader.StopWithin(g.stopWithin), leader.LockOptions(lock.TTL(g.ttl), lock.Owner(p.name))}
+	opts := []leader.Option{leader.NamesFrom(p.lists), leader.StopWithin(g.stopWithin), leader.LockOptions(lock.TTL(g.ttl), lock.Owner(p.name))}
 	if g.mayOverlap {
 		opts = append(opts, leader.MayOverlap())
 	}
 	if g.w.flaw == "terms end after half a minute" {
 		opts = append(opts, leader.LockOptions(lock.MaxHold(30*time.Second)))
 	}
-	err := leader.Spread(ctx, p.locker, groupName, p.list, p.work, opts...)
+	err := leader.Spread(ctx, p.locker, groupName, names, p.work, opts...)
 	expected := err == nil && ctx.Err() != nil || errors.Is(err, lock.ErrClosed) && p.closed.Load()
 	if !expected {
 		g.w.broke(RuleTrue, "", "Spread of %s returned %v", p.name, err)
@@ -172,7 +183,7 @@ func (s processStore) Do(ctx context.Context, claims []*driver.Claim) {
 func (s processStore) Inspect(ctx context.Context, name string) (entries []driver.Entry, err error) {
 	flaw, count := s.p.g.w.flaw, 1
 	if flaw == "a read is repeated for each name" {
-		count = len(s.p.list)
+		count = s.p.size
 	}
 	if !s.send(count, func() { entries, err = s.Inspector.Inspect(ctx, name) }) {
 		return nil, driver.ErrUnavailable

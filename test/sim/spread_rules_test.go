@@ -24,8 +24,10 @@ const (
 )
 
 const (
-	evenWithin = 5 * time.Second
-	anyMoves   = math.MaxInt
+	evenWithin            = 5 * time.Second
+	giveUpAfter           = 5 * time.Second // of failures, before a name moves
+	longestAdmissionPause = 10 * time.Minute
+	anyMoves              = math.MaxInt
 )
 
 // term is one call of the work.
@@ -119,27 +121,68 @@ func (g *spreadGroup) tokenDelay() time.Duration {
 	return batches * g.w.firstToken
 }
 
+func (g *spreadGroup) shares() (shares []int) {
+	for _, p := range g.live {
+		shares = append(shares, g.terms.share(p))
+	}
+	return shares
+}
+
+func (g *spreadGroup) isEven() bool {
+	shares := g.shares()
+	return !g.listsAgree() || slices.Max(shares)-slices.Min(shares) <= 1
+}
+
+// expectLeaders checks that every listed name runs, now or after a hand-over that is under way.
+func (g *spreadGroup) expectLeaders(state string, handOver time.Duration) {
+	var missing []string
+	for _, p := range g.live {
+		missing = append(missing, p.list...)
+	}
+	for end := time.Now().Add(handOver); ; time.Sleep(time.Second / 4) {
+		for _, t := range g.terms.current() {
+			missing = slices.DeleteFunc(missing, func(name string) bool { return name == t.name })
+		}
+		if len(missing) == 0 {
+			return
+		}
+		if !time.Now().Before(end) {
+			g.w.broke(ruleLed, missing[0], "%s, without %s", state, missing[0])
+			return
+		}
+	}
+}
+
 // expectSettled waits for the given time, and then checks leaders and shares.
 func (g *spreadGroup) expectSettled(event string, within time.Duration) {
 	within += g.tokenDelay()
 	time.Sleep(within)
-	var shares []int
-	for _, p := range g.live {
-		shares = append(shares, g.terms.share(p))
-	}
-	state := fmt.Sprintf("%v after %s, the shares are %v", within, event, shares)
+	state := fmt.Sprintf("%v after %s, the shares are %v", within, event, g.shares())
 	g.note("%s", state)
-	current := g.terms.current()
-	for _, p := range g.live {
-		for _, name := range p.list {
-			if !slices.ContainsFunc(current, func(t *term) bool { return t.name == name }) {
-				g.w.broke(ruleLed, name, "%s, without %s", state, name)
-			}
-		}
+	if g.listsAgree() {
+		g.expectLeaders(state, 0)
+	} else { // a name may be offered to a process that does not list it
+		g.expectLeaders(state, evenWithin+g.tokenDelay())
 	}
-	if g.listsAgree() && slices.Max(shares)-slices.Min(shares) > 1 {
+	if !g.isEven() {
 		g.w.broke(ruleEven, "", "%s", state)
 	}
+}
+
+// expectRecovery is expectSettled after deaths or failures, which may put off even shares.
+func (g *spreadGroup) expectRecovery(event string, within time.Duration) {
+	time.Sleep(within + g.tokenDelay())
+	g.expectLeaders(fmt.Sprint(within, " after ", event), evenWithin)
+	time.Sleep(time.Until(g.avoidedUntil))
+	for end := time.Now().Add(longestAdmissionPause); (g.isPaused() || !g.isEven()) && time.Now().Before(end) && !g.w.isBroken(); {
+		time.Sleep(evenWithin)
+	}
+	g.expectSettled("the pause that followed "+event, 2*evenWithin)
+}
+
+func (g *spreadGroup) isPaused() bool {
+	holders, err := lock.Inspect(g.t.Context(), g.operator, groupName+"/members/_paused")
+	return err != nil || len(holders) > 0
 }
 
 // expectMoves is expectSettled with a limit on the moves since the count before, if the lists agree.
@@ -154,11 +197,13 @@ func (g *spreadGroup) expectMoves(event string, within time.Duration, before, mo
 func (g *spreadGroup) expectRest() {
 	before := g.terms.current()
 	time.Sleep(g.upTo(5 * time.Second))
-	if g.r.IntN(3) == 0 {
-		time.Sleep(g.ttl/2 + evenWithin)
+	if g.r.IntN(3) == 0 && g.listsAgree() {
+		time.Sleep(g.ttl/2 + 2*evenWithin)
 		g.expectFewRequests()
 	}
-	g.expectUnchanged(before) // every name has a term, so none can begin unless one ends
+	if g.listsAgree() { // otherwise a process may still ask for names
+		g.expectUnchanged(before) // every name has a term, so none can begin unless one ends
+	}
 }
 
 func (g *spreadGroup) expectUnchanged(terms []*term) {
@@ -173,15 +218,12 @@ func (g *spreadGroup) expectFewRequests() {
 	const (
 		seconds    = 20
 		groupLocks = 3
+		perSecond  = 3 // two reads, and at times a batch of names
 	)
 	for _, p := range g.live {
 		p.requests.Store(0)
 	}
 	time.Sleep(seconds * time.Second)
-	perSecond := 2 // a count, and at times the extra locks
-	if !g.listsAgree() {
-		perSecond += 9 // another count, and a slow search
-	}
 	renewals := 1 + int(seconds*time.Second/(g.ttl/6))
 	for _, p := range g.live {
 		most := seconds*perSecond + renewals*(g.terms.share(p)+groupLocks)

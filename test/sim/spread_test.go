@@ -73,6 +73,9 @@ type spreadGroup struct {
 	started int
 	exited  sync.WaitGroup
 
+	avoidedFor   time.Duration // at most, by a process in which a name has failed
+	avoidedUntil time.Time
+
 	terms   termLog
 	claimed sync.Map // the names of all locks that were asked for
 }
@@ -110,7 +113,8 @@ func runSpread(w *world, t *testing.T) {
 		if g.expectRest(); w.isBroken() {
 			return
 		}
-		round := oneOf(g.r, g.joinRound, g.leaveRound, g.killRound, g.churnRound, g.outageRound, g.isolationRound, g.rolloutRound, g.failureRound)
+		round := oneOf(g.r, g.joinRound, g.leaveRound, g.killRound, g.churnRound, g.outageRound, g.isolationRound, g.rolloutRound, g.failureRound,
+			g.listRound, g.crashLoopRound)
 		oneOf(g.r, round, round, g.stormRound)()
 	}
 	g.expectRest()
@@ -146,7 +150,34 @@ func (g *spreadGroup) joinRound() {
 
 func (g *spreadGroup) leaveRound() { g.endRound("a leave", evenWithin, g.leave) }
 
-func (g *spreadGroup) killRound() { g.endRound("a kill", g.expiry()+evenWithin, g.kill) }
+func (g *spreadGroup) killRound() {
+	g.endRound("a kill", g.expiry()+evenWithin, g.kill)
+	g.expectRecovery("a kill", 0)
+}
+
+// crashLoopRound starts one process after another, each of which dies within seconds.
+func (g *spreadGroup) crashLoopRound() {
+	for range 2 + g.r.IntN(6) {
+		g.crashAtStart(nil, 0)
+		time.Sleep(g.upTo(evenWithin))
+	}
+	g.expectRecovery("a crash loop", g.expiry()+evenWithin)
+}
+
+// listRound gives all processes another list, at different times.
+func (g *spreadGroup) listRound() {
+	agreed := g.listsAgree()
+	g.changeList()
+	for _, p := range g.live {
+		g.send(p, g.list)
+		time.Sleep(g.upTo(time.Second))
+	}
+	if agreed {
+		g.expectSettled("a change of the list", 3*evenWithin)
+	} else {
+		g.expectRecovery("a change of the list", evenWithin)
+	}
+}
 
 func (g *spreadGroup) endRound(event string, within time.Duration, end func(*process)) {
 	if len(g.live) == 1 {
@@ -191,7 +222,7 @@ func (g *spreadGroup) isolationRound() {
 	})
 	time.Sleep(time.Until(back))
 	g.live = append(g.live, absent)
-	g.expectSettled("a return", g.expiry()+evenWithin) // its late requests may take locks
+	g.expectRecovery("a return", g.expiry()+evenWithin) // its late requests may take locks
 }
 
 // failureRound lets some work fail again and again, which must not disturb the rest.
@@ -200,8 +231,11 @@ func (g *spreadGroup) failureRound() {
 	d := g.upTo(2 * longestPause)
 	g.failWork(oneOf(g.r, g.live...), d)
 	others := g.terms.current()
-	g.expectSettled("failures", d+longestPause+evenWithin)
-	g.expectUnchanged(others)
+	time.Sleep(d + longestPause)
+	if g.listsAgree() {
+		g.expectUnchanged(others)
+	}
+	g.expectRecovery("failures", evenWithin)
 }
 
 // outageRound cuts all processes off, once or twice. They reach the store again up to 2 s apart.
@@ -221,6 +255,10 @@ func (g *spreadGroup) outageRound() {
 			moves = anyMoves
 		}
 		time.Sleep(d + apart)
+	}
+	if moves == anyMoves {
+		g.expectRecovery("a short outage", g.expiry()+evenWithin)
+		return
 	}
 	g.expectMoves(fmt.Sprint("outage ", outages), g.expiry()+evenWithin, before, moves)
 }
@@ -246,7 +284,7 @@ func (g *spreadGroup) stop() {
 	for len(g.live) > 0 {
 		g.leave(g.live[0])
 	}
-	time.Sleep(closeDelay / 2)
+	time.Sleep(closeDelay - time.Second)
 	g.expectNothingLeft()
 	g.exited.Wait()
 	_ = g.operator.Close()  // it holds nothing
