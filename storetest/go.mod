@@ -6,13 +6,12 @@ go 1.26.0
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
 	github.com/interlock-go/lock v0.0.0-20261231001126-ff3d2207faf2
+	github.com/jackc/pgx/v5 v5.13.0
 	github.com/moby/moby/api v1.54.1
 	github.com/moby/moby/client v0.4.0
 	// Before 0.42, its API has the types of github.com/docker/docker.
 	github.com/testcontainers/testcontainers-go v0.42.0
 )
-
-require github.com/jackc/pgx/v5 v5.13.0
 
 require (
 	dario.cat/mergo v1.0.2 // indirect
