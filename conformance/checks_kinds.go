@@ -161,6 +161,7 @@ func writerGetsItsTurn(ctx context.Context, t *T) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open(), t.open()}
 	stop := make(chan struct{})
+	var grants atomic.Int64
 	readers := t.start(func() error {
 		return t.all(6, func(i int) error {
 			c := clients[i%2]
@@ -171,7 +172,12 @@ func writerGetsItsTurn(ctx context.Context, t *T) error {
 				default:
 				}
 				h := c.takeWithin(20*time.Second, name, lock.Shared())
+				mine := grants.Add(1)
 				t.pause(time.Duration(100+20*i) * time.Millisecond)
+				// The latest reader waits for the next, or all would release together after a stall.
+				for n := 0; n < 10 && grants.Load() == mine; n++ {
+					t.pause(30 * time.Millisecond)
+				}
 				c.free(h)
 			}
 		})
