@@ -126,9 +126,7 @@ func (b *balancer) step(ctx context.Context) (time.Time, error) {
 	if b.count.n == 0 && time.Since(b.admission.started) < maxDelay {
 		return b.countDue, err
 	}
-	if !b.countFailed {
-		err = worse(b.balance(ctx), b.signal(ctx))
-	}
+	err = worse(err, b.balance(ctx), b.signal(ctx))
 	due, takeErr := b.take(ctx)
 	return earlier(due, b.countDue), worse(err, takeErr)
 }

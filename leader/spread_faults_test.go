@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
 
@@ -145,6 +146,7 @@ func TestSpread_NameWorksOnOneHost_EndsUpThere(t *testing.T) {
 }
 
 func TestSpread_NamesFailEverywhere_NoOtherRestarts(t *testing.T) {
+	expect.Slow(t)
 	for _, c := range []struct{ names, failing int }{{3, 1}, {4, 1}, {12, 1}, {20, 5}} {
 		virtualtime.Test(t, func(t *testing.T) {
 			g, names := newGroup(t), shards(c.names)

@@ -25,6 +25,7 @@ import (
 )
 
 func TestSpread_JoinLeaveAndKill_MoveFewestNames(t *testing.T) {
+	expect.Slow(t)
 	for _, n := range []int{1, 3, 11, 12, 100} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
