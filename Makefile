@@ -36,7 +36,7 @@ record: ## the failure scenarios of docs/internals/record.md, with Interlock and
 	scripts/stages record
 
 acceptance: ## ordinary use: the built command and the public API, with defaults, on stock servers
-	scripts/acceptance
+	scripts/stages acceptance scenarios periods subcommands moves spread
 
 operations: ## maintenance of every kind on every set-up; CELLS=ci for one cell of each kind, RELEASE=48d3c97 for that commit
 	scripts/operations

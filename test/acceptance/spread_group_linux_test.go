@@ -55,20 +55,29 @@ func newSpreadGroup(t *testing.T, store string, names []string) *spreadGroup {
 	if store == "redlock" {
 		g.url = catalog.WithQuery(g.url, "quarantine=off")
 	}
+	g.openJournal(t)
+	return g
+}
+
+func (g *spreadGroup) openJournal(t *testing.T) {
 	g.workspace, g.judge = newWorkspace(t, g.url), newTermJudge(g.store.FencedURL != "")
 	var err error
 	g.events, err = os.Open(string(g.journal))
 	must(t, err)
 	t.Cleanup(func() { g.events.Close() })
-	return g
 }
 
 // add starts a process, and returns when that has opened its Locker.
 func (g *spreadGroup) add() {
 	g.started++
 	name := fmt.Sprint("process-", g.started)
-	writeFile(g.t, filepath.Join(g.dir, name+".names"), strings.Join(g.names, "\n"), 0o600)
+	g.writeNames(name)
 	g.live = append(g.live, spreadMember{g.service("spread", name).prints("ready"), name, g.names})
+}
+
+func (g *spreadGroup) writeNames(process string) {
+	path := filepath.Join(g.dir, process+".names")
+	must(g.t, os.Rename(writeFile(g.t, path+".new", strings.Join(g.names, "\n"), 0o600), path))
 }
 
 // remove sends a signal to the oldest process, which then does not count as live.

@@ -42,7 +42,7 @@ type termJudge struct {
 	stopped  map[string]bool         // by process
 	replaced map[[2]string]termEvent // by stopped process and name: the begin of the next term
 
-	lines         int
+	lines, terms  int
 	lastBegin     time.Time
 	moves, losses int // a move is a term in another process than the name's last
 }
@@ -54,13 +54,20 @@ func newTermJudge(fenced bool) *termJudge {
 	}
 }
 
-func (j *termJudge) check(line string) error {
-	var e termEvent
+func parseTermEvent(line string) (e termEvent, err error) {
 	var micros int64
 	if _, err := fmt.Sscan(line, &e.kind, &e.process, &e.name, &e.token, &micros); err != nil {
-		return fmt.Errorf("%q: %w", line, err)
+		return e, fmt.Errorf("%q: %w", line, err)
 	}
 	e.at = time.UnixMicro(micros)
+	return e, nil
+}
+
+func (j *termJudge) check(line string) error {
+	e, err := parseTermEvent(line)
+	if err != nil {
+		return err
+	}
 	j.lines++
 	if e.kind == termLost {
 		j.losses++
@@ -95,6 +102,7 @@ func (j *termJudge) begin(e termEvent) error {
 	if e.process != last.process {
 		j.moves++
 	}
+	j.terms++
 	j.last[e.name], j.running[e.name], j.lastBegin = e, true, e.at
 	return nil
 }

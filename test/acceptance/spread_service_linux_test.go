@@ -21,7 +21,8 @@ func init() { services["spread"] = instance.spread }
 // memoryReport precedes the MiB that the service has gained in Spread. It prints them at SIGUSR1.
 const memoryReport = "MiB in use:"
 
-// spread works on its share of the names in the file INSTANCE.names, until SIGTERM.
+// spread works on its share of the names in the file INSTANCE.names, until SIGTERM. The
+// first name, up to its hyphen, names the group. The work fails if the file INSTANCE.fails exists.
 func (i instance) spread(ctx context.Context) error {
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), syscall.SIGTERM) // it may outlast the suite's timeout
 	defer stop()
@@ -38,7 +39,14 @@ func (i instance) spread(ctx context.Context) error {
 	defer f.Close()
 	reportMemoryAtSignal()
 
-	return leader.Spread(ctx, i.locker, "shards", strings.Fields(string(names)), func(ctx context.Context, name string, t leader.Term) error {
+	group, _, _ := strings.Cut(string(names), "-")
+	lists := make(chan []string)
+	go rereadNames(i.name+".names", lists)
+
+	return leader.Spread(ctx, i.locker, group, strings.Fields(string(names)), func(ctx context.Context, name string, t leader.Term) error {
+		if _, err := os.Stat(i.name + ".fails"); err == nil {
+			return syscall.ENOSPC
+		}
 		record := func(kind termEventKind, at time.Time) {
 			if _, err := fmt.Fprintln(f, termEvent{kind, i.name, name, int64(t.Token), at}); err != nil {
 				log.Fatal(err)
@@ -64,7 +72,18 @@ func (i instance) spread(ctx context.Context) error {
 			record(termEnded, time.Now())
 		}
 		return nil
-	}, leader.LockOptions(lock.Owner(i.name)))
+	}, leader.LockOptions(lock.Owner(i.name)), leader.NamesFrom(lists))
+}
+
+// rereadNames polls, so that the processes see a change at different times.
+func rereadNames(path string, lists chan<- []string) {
+	for range time.Tick(time.Second) {
+		names, err := os.ReadFile(path)
+		if err != nil {
+			log.Fatal(err)
+		}
+		lists <- strings.Fields(string(names))
+	}
 }
 
 func reportMemoryAtSignal() {

@@ -10,14 +10,17 @@ import (
 	"time"
 )
 
+// spreadStart is longer than a process takes to try its first names.
+const spreadStart = 6 * time.Second
+
 // spread has each version join a group that the other runs.
 func spread(t *testing.T, s server, old, current build) string {
 	must(t, bothWays(t, s.address, old, current, func(first, second *peer) error { return checkSpread(first, second, 30*time.Second) }))
 	return "ok"
 }
 
-// checkSpread has second join first. They divide an odd number of names evenly only if they agree
-// on the locks that count the processes and assign the remainder.
+// checkSpread has second join first, and then take over from it. Each name must have one leader, but
+// the versions need not agree on the shares.
 func checkSpread(first, second *peer, timeout time.Duration) error {
 	group := newName()
 	names := []string{group + "1", group + "2", group + "3", group + "4", group + "5"}
@@ -26,14 +29,18 @@ func checkSpread(first, second *peer, timeout time.Duration) error {
 		if err := p.do(append([]string{"spread", group}, names...)...); err != nil {
 			return err
 		}
-		if err := awaitEvenShares(peers[:i+1], names, timeout); err != nil {
+		time.Sleep(time.Duration(i) * spreadStart)
+		if err := awaitOneLeaderEach(peers[:i+1], names, timeout); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := first.do("unspread"); err != nil {
+		return err
+	}
+	return awaitOneLeaderEach(peers[1:], names, timeout)
 }
 
-func awaitEvenShares(peers []*peer, names []string, timeout time.Duration) error {
+func awaitOneLeaderEach(peers []*peer, names []string, timeout time.Duration) error {
 	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
 		var running []string
 		var shares []int
@@ -47,7 +54,7 @@ func awaitEvenShares(peers []*peer, names []string, timeout time.Duration) error
 		}
 		slices.Sort(running)
 		switch {
-		case slices.Equal(running, names) && slices.Max(shares)-slices.Min(shares) <= 1:
+		case slices.Equal(running, names):
 			return nil
 		case time.Now().After(deadline):
 			return fmt.Errorf("%d names have the shares %v", len(names), shares)

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -127,7 +128,11 @@ func showMembers(n int) func([]driver.Entry) []driver.Entry {
 		if len(all) == 0 || !strings.HasPrefix(all[0].Name, SpreadGroup) {
 			return all
 		}
-		return slices.Repeat(all, n)[:n]
+		all = slices.Repeat(all, n)[:n]
+		for i := range all {
+			all[i].ID = strconv.Itoa(i)
+		}
+		return all
 	}
 }
 

@@ -42,12 +42,17 @@ const (
 	// stall holds 20,000 locks on one store after another.
 	stall = "^TestStall_ManyLocksAreKept_Long$"
 
-	// subcommands is about half of acceptance.
+	// subcommands runs each subcommand on every store.
 	subcommands = "^TestSubcommands$"
 	// moves keep the processors busy with orders.
 	moves = "^TestMove_"
 	// spread takes minutes, and runs alone.
 	spread = "^TestSpread$"
+	// spreadUptime takes ten minutes, and starts thousands of processes.
+	spreadUptime = "^TestSpreadUptime$"
+	// Each of these starts every store. Together they overload two processors.
+	scenarios = "^TestScenarios$"
+	periods   = "^TestOncePer_"
 	// These set-ups of the operations matrix have stages of their own.
 	tableSetups = "table"
 	extraSetups = "^kubernetes|^s3|^mongodb"
@@ -124,9 +129,14 @@ var plan = []stage{
 		{in: "test/sim", skip: long + "|FindsPlantedFlaws", env: []string{"INTERLOCK_SIM=10s"}},
 	}},
 	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
-	{"acceptance", fullTier(), []step{suite("acceptance", "", subcommands+"|"+moves+"|"+spread)}},
+	{"acceptance", fullTier(), []step{suite("acceptance", "", scenarios+"|"+periods+"|"+subcommands+"|"+moves+"|"+spread+"|"+spreadUptime)}},
+	{"scenarios", fullTier(), []step{suite("acceptance", scenarios, "")}},
+	{"periods", fullTier(), []step{suite("acceptance", periods, "")}},
 	{"moves", fullTier(), []step{suite("acceptance", moves, "")}},
 	{"spread", fullTier(), []step{suite("acceptance", spread, "")}},
+	{"spread-uptime", fullTier(), []step{
+		{script: command("scripts/acceptance", "-race=false", "-run="+spreadUptime, "-uptime"), in: "test/acceptance", run: spreadUptime},
+	}},
 	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
 	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups)+"|"+conditionCells)}},
 	{"operations-tables", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups), "-skip="+conditionCells)}}},

@@ -22,9 +22,16 @@ func init() {
 		<-ctx.Done()
 		return nil
 	}
-	commands["spread"] = func(_ context.Context, p *peer, args []string) (string, error) { // GROUP NAME...; until "close"
+	cancel := func() {}
+	commands["unspread"] = func(context.Context, *peer, []string) (string, error) {
+		cancel()
+		return "", nil
+	}
+	commands["spread"] = func(_ context.Context, p *peer, args []string) (string, error) { // GROUP NAME...; until "unspread" or "close"
+		var ctx context.Context
+		ctx, cancel = context.WithCancel(context.Background())
 		go func() {
-			if err := leader.Spread(context.Background(), p.locker, args[0], args[1:], work); !errors.Is(err, lock.ErrClosed) {
+			if err := leader.Spread(ctx, p.locker, args[0], args[1:], work); err != nil && !errors.Is(err, lock.ErrClosed) {
 				log.Fatal(err)
 			}
 		}()
