@@ -38,6 +38,8 @@ var (
 	repo   interface{ Reserve(ctx context.Context, sku string, n int, token lock.Token) error }
 	build  func(ctx context.Context) error
 	work   func(ctx context.Context) error
+	pollTenants func(ctx context.Context, lists chan<- []string)
+	serveTenant func(ctx context.Context, name string, t leader.Term) error
 	testCheckout func(t *testing.T, l lock.Locker)
 )
 `
