@@ -23,6 +23,7 @@ type search struct {
 
 	changesUntil time.Time // names may become free until then
 	covered      time.Time // when the last complete pass began
+	repeatAt     time.Time // of a fast pass, after a slow one has found a free name
 	due          time.Time // of the next fast batch
 	pause        backoff.Exponential
 
@@ -70,9 +71,6 @@ func (s *search) addLost(name string) {
 
 // beginPass queues those of names that were lost, and then the others.
 func (s *search) beginPass(names []string) {
-	if !s.isFast() {
-		s.lost = nil
-	}
 	var lost, others []string
 	for _, name := range shuffled(names) {
 		if s.lost[name] {

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -57,10 +58,13 @@ func (b *balancer) passInterval() time.Duration {
 // take tries one batch of names, if one is due. It returns when to call it again.
 func (b *balancer) take(ctx context.Context) (time.Time, error) {
 	missing, next := b.missing(), b.countDue
-	if b.countFailed { // nothing else tells this process that another has died
+	switch {
+	case b.countFailed: // nothing else tells this process that another has died
 		b.search.prolong(0)
-	} else if b.count.isRecovering() || b.isCountStale() {
+	case b.count.isRecovering() || b.isCountStale():
 		return b.takeLost(ctx, missing)
+	case b.hasShare() && missing == 0 || !b.search.isFast():
+		b.search.lost = nil
 	}
 	if time.Now().Before(b.free.retryAt) {
 		return b.takeFound(ctx, missing)
@@ -108,6 +112,7 @@ func (b *balancer) takeKnown(ctx context.Context, names []string, limit int) ([]
 func (b *balancer) takeLost(ctx context.Context, missing int) (time.Time, error) {
 	s := &b.search
 	s.restart(b.searchTime())
+	clear(b.free.due)
 	lost := slices.DeleteFunc(b.untaken(b.names), func(name string) bool { return !s.lost[name] })
 	if missing == 0 || len(lost) == 0 {
 		return b.countDue, nil
@@ -122,9 +127,13 @@ func (b *balancer) takeLost(ctx context.Context, missing int) (time.Time, error)
 // takeFound tries the next batch of the search.
 func (b *balancer) takeFound(ctx context.Context, missing int) (time.Time, error) {
 	s := &b.search
+	if !s.repeatAt.IsZero() && time.Now().After(s.repeatAt) {
+		s.repeatAt = time.Time{}
+		s.restart(0)
+	}
 	var due time.Time
 	switch {
-	case !s.isFast() && b.hasShare() && len(b.workers.running()) != b.share():
+	case !s.isFast() && b.hasShare() && len(b.workers.running()) < b.share():
 		due = s.lastBatch.Add(pollInterval)
 	case !s.isFast():
 		due = s.lastBatch.Add(idleInterval)
@@ -165,7 +174,7 @@ func (b *balancer) try(ctx context.Context, names []string, limit int) (taken []
 			delete(b.search.lost, name)
 			delete(b.free.due, name)
 		case err == nil && !b.search.isFast(): // its holder may have died, and still be counted
-			b.noteFree(name, takeFreeAfter+b.members.ttl/3)
+			b.search.repeatAt = cmp.Or(b.search.repeatAt, time.Now().Add(b.members.ttl/3))
 		case err == nil:
 			b.noteFree(name, takeFreeAfter)
 		case errors.Is(err, lock.ErrHeld):
