@@ -66,12 +66,10 @@ type balancer struct {
 func (b *balancer) run(ctx context.Context) error {
 	b.admission = admission{started: time.Now(), waitingSince: time.Now()}
 	b.search.restart(settleTime)
-	for {
+	for ctx.Err() == nil {
 		due, err := b.step(ctx)
 		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err == nil:
+		case err == nil || ctx.Err() != nil:
 		case !isTemporary(err) && !b.survivesRefusal(err):
 			return err
 		default:
@@ -82,6 +80,7 @@ func (b *balancer) run(ctx context.Context) error {
 		}
 		b.sleep(ctx, due)
 	}
+	return nil
 }
 
 // survivesRefusal reports whether err is a refusal of a process that still leads. Held locks may
@@ -182,7 +181,7 @@ func (b *balancer) recount(ctx context.Context) error {
 		}
 	}
 	b.countDue = time.Now().Add(pollInterval)
-	if !accepted || starting || time.Since(b.groupChanged) < pollInterval {
+	if !accepted || starting || time.Since(b.groupChanged) < 2*pollInterval {
 		b.countDue = time.Now().Add(recountInterval)
 	}
 	return nil

@@ -201,7 +201,7 @@ func (b *balancer) asks(ctx context.Context) bool {
 	}
 	asked := time.Since(s.askAt)
 	if asked >= 0 && !b.members.wanted.isHeld() {
-		b.search.prolong(settleTime)
+		b.search.restart(settleTime)
 	}
 	if asked > reportShortAfter && !s.reported {
 		s.reported = true
