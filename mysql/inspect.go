@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/storekit/idsonly"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -19,6 +20,10 @@ var _ driver.Inspector = (*Store)(nil)
 // id of one, and the client's address if the user may see it. Only a leader has a label. Of
 // the waiters, the server knows the one that has reserved the next turn.
 func (s *Store) Inspect(ctx context.Context, name string) (entries []driver.Entry, err error) {
+	if idsonly.Is(ctx) {
+		entries, err = s.inspectIDs(ctx, name)
+		return entries, errclass.Doubt(s.dialer, classifyError(err))
+	}
 	names := []string{lockName(s.prefix, name)} // also slot 0
 	for i := 1; i < slot.MaxNumbered; i++ {
 		names = append(names, lockName(s.prefix, slot.Name(name, i)))

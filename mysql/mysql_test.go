@@ -41,6 +41,8 @@ func TestOneServer(t *testing.T) {
 		"an outage brings few connections":         fewDials,
 		"a leader shows its label":                 leaderLabels,
 		"waiting calls share a statement":          waitingCallsShare,
+		"the server derives the names of slots":    slotNames,
+		"a count finds a read-only server":         countOnReplica,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, server) })
 	}

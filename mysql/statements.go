@@ -84,33 +84,43 @@ func (s *session) answer(r request, value int64, sent driver.Instant) driver.Ans
 
 // query returns the values of expressions, with 0 for NULL, and the time at which it asked.
 func (s *session) query(expressions ...string) ([]int64, driver.Instant, error) {
-	sent := driver.Now()
-	if s.ctx.Err() != nil {
-		return nil, sent, context.Cause(s.ctx)
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, s.begin(sent))
-	defer cancel()
 	var readOnly string
 	values, into := make([]sql.NullInt64, len(expressions)), []any{&readOnly}
 	for i := range values {
 		into = append(into, &values[i])
 	}
-	err := s.conn.QueryRowContext(ctx, "SELECT CONCAT(@@read_only), "+strings.Join(expressions, ", ")).Scan(into...)
-	if err == nil && !off(readOnly) {
-		err = errReadOnly
-	}
-	if refusal := (*client.MySQLError)(nil); err != nil && !errors.As(err, &refusal) {
-		s.end(classifyError(err))
-		return nil, sent, context.Cause(s.ctx)
-	}
-	s.mu.Lock()
-	s.busy = false
-	s.mu.Unlock()
+	sent, err := s.execute(func(ctx context.Context) error {
+		err := s.conn.QueryRowContext(ctx, "SELECT CONCAT(@@read_only), "+strings.Join(expressions, ", ")).Scan(into...)
+		if err == nil && !off(readOnly) {
+			return errReadOnly
+		}
+		return err
+	})
 	numbers := make([]int64, len(values))
 	for i, v := range values {
 		numbers[i] = v.Int64
 	}
-	return numbers, sent, classifyError(err)
+	return numbers, sent, err
+}
+
+// execute carries out a statement, and returns when it was sent. Any error but the server's refusal
+// ends the session. The caller has the turn.
+func (s *session) execute(statement func(context.Context) error) (driver.Instant, error) {
+	sent := driver.Now()
+	if s.ctx.Err() != nil {
+		return sent, context.Cause(s.ctx)
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.begin(sent))
+	defer cancel()
+	err := statement(ctx)
+	if refusal := (*client.MySQLError)(nil); err != nil && !errors.As(err, &refusal) {
+		s.end(classifyError(err))
+		return sent, context.Cause(s.ctx)
+	}
+	s.mu.Lock()
+	s.busy = false
+	s.mu.Unlock()
+	return sent, classifyError(err)
 }
 
 // begin records the start of a statement, and returns how long to wait for the answer. If

@@ -87,6 +87,23 @@ func (p *sessionPool) readyLocked(ttl time.Duration) *session {
 	return best
 }
 
+// forQuery returns a session of any TTL with one more user, or nil if waiters block on all. It
+// prefers one in use, so that queries do not keep a spare one open.
+func (p *sessionPool) forQuery() *session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var best *session
+	for _, s := range p.sessions {
+		if p.available(s, s.ttl) && (best == nil || s.users > best.users) {
+			best = s
+		}
+	}
+	if best != nil {
+		best.users++
+	}
+	return best
+}
+
 // available reports whether s can take new locks with a TTL. It drains a session that has
 // become unusable.
 func (p *sessionPool) available(s *session, ttl time.Duration) bool {
