@@ -67,7 +67,7 @@ type claimState struct {
 	inDoubt    bool        // a statement for its lock has failed, so the server's count may be too high
 	abandoned  bool        // the claim has given it up: if a late answer brings the lock, it is unlocked at once
 	detached   bool        // the pool no longer counts it
-	published  bool        // its label was sent
+	published  bool        // its label was sent, and not refused for lack of room
 	label      []int64     // the numbers of its label that it may have locked
 	token      int64
 	standby    bool          // the synchronous standby may not have the token yet
@@ -122,7 +122,7 @@ func (cs *claimState) unlink() {
 		at = &(*at).nextReader
 	}
 	*at, cs.nextReader = cs.nextReader, nil
-	cs.setLabel(nil)
+	cs.label = nil
 	if first == nil {
 		delete(s.locks, cs.key)
 		s.quota++

@@ -15,10 +15,14 @@ import (
 // bytes of ASCII, belongs to the user, and all locks of the session share it.
 
 var (
-	// lockLabel never calls the first function. It names it so that it fails, and takes nothing, if
+	// lockLabel locks the numbers $2 of as many whole labels as have room, and returns how many numbers
+	// those are. $3 has the position at which each label ends.
+	//
+	// It never calls the first function. It names it so that it fails, and takes nothing, if
 	// unlockLabel would: that is part of a release, whose failure ends the session.
-	lockLabel = &statement{"il_label", "SELECT CASE WHEN n IS NULL THEN pg_advisory_unlock_shared" + labelPair +
-		" ELSE pg_try_advisory_lock_shared" + labelPair + " END FROM unnest($2::bigint[]) AS n" + sessionGuard}
+	lockLabel = &statement{"il_label", "SELECT (SELECT count(CASE WHEN n IS NULL THEN pg_advisory_unlock_shared" + labelPair +
+		" ELSE pg_try_advisory_lock_shared" + labelPair + " END) FROM unnest(($2::bigint[])[1:" +
+		"(SELECT max(e) FROM unnest($3::int[]) AS e WHERE e <= " + labelRoom + ")]) AS n)" + sessionGuard}
 
 	// unlockLabel returns no rows.
 	unlockLabel = &statement{"il_unlabel", "SELECT 1 FROM unnest($1::bigint[]) AS n WHERE pg_advisory_unlock_shared" + labelPair + " IS NULL"}
@@ -29,6 +33,9 @@ const (
 	// The pair as one number is a tag of the lock, then an index of 7 bits, then the four bytes.
 	labelTagShift = 39
 	labelIndexes  = 1 << (labelTagShift - 32)
+	// maxLabelBatch limits the numbers in one statement. Sessions that publish at the same moment all
+	// see the same room, so each may exceed it by so many.
+	maxLabelBatch = 2 * labelIndexes
 )
 
 const _ uint = 4*labelIndexes - label.MaxLen // the longest label fits
@@ -63,41 +70,53 @@ func decodeLabel(key int64, numbers []int64, e *driver.Entry) {
 }
 
 // publishLabels shows the labels of the granted claims that ask for one. A failure does not affect
-// their locks. What is not sent now is sent with the next renewal.
+// their locks. What is not sent now, or finds no room, is sent with the next renewal.
 func (s *session) publishLabels(ctx context.Context, claims []*driver.Claim) {
-	labels, entries := s.unpublishedLabels(claims)
-	if len(labels) == 0 || len(labels) > 1 && s.reserveQuota(ctx, entries) != nil { // one label cannot fill the lock table
-		return
+	for {
+		labels, entries := s.unpublishedLabels(claims)
+		if len(labels) == 0 || !s.sendLabels(ctx, labels, entries) {
+			return
+		}
 	}
+}
+
+// sendLabels reports whether the server has taken all labels.
+func (s *session) sendLabels(ctx context.Context, labels map[*claimState][]int64, entries int) bool {
 	var sent []*claimState
+	var numbers, ends []int64
 	write := func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		var numbers []int64
 		for cs, own := range labels {
-			if cs.phase == claimHeld && !cs.published {
-				cs.published = true
-				cs.setLabel(own)
+			if cs.needsLabel() {
+				cs.published, cs.label = true, own
 				sent, numbers = append(sent, cs), append(numbers, own...)
+				ends = append(ends, int64(len(numbers)))
 			}
 		}
 		if len(sent) > 0 {
-			s.write(lockLabel, array(numbers...))
+			s.write(lockLabel, array(numbers...), array(ends...))
 		}
 		return len(sent) > 0
 	}
-	_ = s.submit(ctx, entries*numberSize, write, func(s *session, x *exchange) {
-		if isUnusable(x.err) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			for _, cs := range sent {
-				cs.setLabel(nil)
+	var locked int
+	err := s.submit(ctx, (entries+len(labels))*numberSize, write, func(s *session, x *exchange) {
+		locked, _ = strconv.Atoi(x.valueOf(lockLabel)) // there is no row after an error
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for i, cs := range sent {
+			switch {
+			case isUnusable(x.err):
+				cs.label = nil
+			case x.err == nil && ends[i] > int64(locked):
+				cs.published, cs.label = false, nil
 			}
 		}
 	})
+	return err == nil && locked == len(numbers)
 }
 
-// unpublishedLabels returns the numbers of the labels that are due, and how many they are.
+// unpublishedLabels returns the numbers of the next labels that are due, and how many they are.
 func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimState][]int64, entries int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,22 +124,23 @@ func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimSt
 		if !c.Publish || c.Others > 0 || c.Op == driver.Free || c.State != driver.Granted {
 			continue
 		}
-		if cs := c.Data.(*claimState); !cs.published {
+		if cs := c.Data.(*claimState); cs.needsLabel() {
+			numbers := labelNumbers(cs.key, c)
+			if entries+len(numbers) > maxLabelBatch {
+				break
+			}
 			if labels == nil {
 				labels = make(map[*claimState][]int64)
 			}
-			labels[cs] = labelNumbers(cs.key, c)
-			entries += len(labels[cs])
+			labels[cs] = numbers
+			entries += len(numbers)
 		}
 	}
 	return labels, entries
 }
 
-// setLabel also charges the numbers to the session's quota. s.mu is held.
-func (cs *claimState) setLabel(numbers []int64) {
-	cs.s.quota += len(cs.label) - len(numbers)
-	cs.label = numbers
-}
+// needsLabel is for a claim that asks for one. s.mu is held.
+func (cs *claimState) needsLabel() bool { return cs.phase == claimHeld && !cs.published }
 
 // writeUnlockLabels follows the statements that unlock for states, so that no reader sees a
 // resigning leader without its label. s.mu is held.

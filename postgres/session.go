@@ -78,7 +78,7 @@ type session struct {
 	locks        map[int64]*claimState // the claims that are at the server, by number; readers of one lock are a chain (setPhase)
 	blocked      []*claimState         // the claims in claimBlocked, in order (setPhase)
 	holders      int                   // the claims in claimHeld, without places (setPhase)
-	quota        int                   // how many locks it may take before it checks the server's lock table (setPhase, setLabel, session_quota.go)
+	quota        int                   // how many locks it may take before it checks the server's lock table (setPhase, session_quota.go)
 	quotaChecked driver.Instant        // when it last checked that (session_quota.go)
 }
 

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/engine/batcher"
@@ -171,14 +170,16 @@ func TestBatch_LabelsLeaveRoomInTheLockTable(t *testing.T) {
 		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel).Scan(&n))
 		return n
 	}
-	claims := batchOf(st, 5, func(c *driver.Claim) { c.Publish, c.Owner = true, strings.Repeat("o", lock.MaxOwnerLen) })
-	doAll(t, st, driver.Take, claims, driver.Granted)
-	if n := labelLocks(); n > 200 {
-		t.Errorf("labels take %d entries of 400", n)
+	claims := batchOf(st, 5, func(c *driver.Claim) { c.Publish, c.Owner = true, strings.Repeat("o", 150) })
+	want := 2 * len(labelNumbers(0, claims[0])) // a third would exceed a quarter of the table
+	doAll(t, st, driver.Take, claims[2:], driver.Granted)
+	doAll(t, st, driver.Take, claims[:2], driver.Granted)
+	if n := labelLocks(); n != want {
+		t.Errorf("labels take %d entries of 400, want %d", n, want)
 	}
 	doAll(t, st, driver.Free, claims[2:], driver.Gone)
 	doAll(t, st, driver.Renew, claims[:2], driver.Granted)
-	if n, want := labelLocks(), 2*len(labelNumbers(0, claims[0])); n != want {
+	if n := labelLocks(); n != want {
 		t.Errorf("after a renewal two labels take %d entries, want %d", n, want)
 	}
 	doAll(t, st, driver.Free, claims[:2], driver.Gone)

@@ -81,9 +81,9 @@ var (
 
 	// lockQuota returns how many locks a session may take before it asks again. All clients
 	// share the server's lock table, and their statements fail if it is full. So Lockers
-	// use at most half.
-	lockQuota = &statement{"il_room", `SELECT least(one / 4 + $1::int, one * sessions / 2 - ` + locksInTable + `)::text
-		FROM (SELECT current_setting('max_locks_per_transaction')::int AS one, current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int AS sessions) c`}
+	// use at most half for locks. Labels count only beyond their own quarter, which those of
+	// earlier releases can exceed.
+	lockQuota = &statement{"il_room", "SELECT least(one / 4 + $1::int, size / 2 - used + least(labels, size / 4))::text FROM " + tableUsage}
 )
 
 const (
@@ -92,9 +92,21 @@ const (
 	isConfirmed = "confirmed" // the answer of confirmIfFresh
 )
 
-// locksInTable counts the entries of the shared lock table. Fast-path and predicate locks
-// are stored elsewhere.
-const locksInTable = "(SELECT count(*) FROM pg_lock_status() WHERE NOT fastpath AND mode <> 'SIReadLock')"
+const (
+	// tableEntries are the entries of the shared lock table. Fast-path and predicate locks are
+	// stored elsewhere.
+	tableEntries = "pg_lock_status() l WHERE NOT fastpath AND mode <> 'SIReadLock'"
+	locksInTable = "(SELECT count(*) FROM " + tableEntries + ")"
+
+	// tableUsage has one row, with the table's entries: for one session, in all, in use, and used by labels.
+	tableUsage = `(SELECT current_setting('max_locks_per_transaction')::int AS one,
+		current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int) AS size,
+		count(*) AS used, count(*) FILTER (WHERE l.locktype = 'advisory' AND ` + isLabel + `) AS labels FROM ` + tableEntries + `) u`
+
+	// labelRoom is how many more entries labels may take. They have a quarter of the table, and add
+	// nothing to one that is half full.
+	labelRoom = "(SELECT least(size / 4 - labels, size / 2 - used) FROM " + tableUsage + ")"
+)
 
 // try notes a refusal for holdersIfRefused.
 const try = "CASE WHEN CASE WHEN pg_try_advisory_xact_lock(next) THEN pg_try_advisory_lock(key) END THEN true " +
