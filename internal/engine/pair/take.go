@@ -47,7 +47,7 @@ func (s *Store) try(ctx context.Context, c *driver.Claim) {
 func newLocks(c *driver.Claim) *locks {
 	ls := new(locks)
 	if before, ok := c.Data.(*locks); ok {
-		ls.waits = before.waits
+		ls.waits, ls.bookkeeping = before.waits, before.bookkeeping
 	}
 	c.Data = ls
 	return ls
