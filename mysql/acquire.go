@@ -50,10 +50,9 @@ func (s *session) grant(r request, sent driver.Instant) driver.Answer {
 	if s.ctx.Err() != nil { // the session has ended, and did not report a loss for this claim
 		return driver.Answer{Err: context.Cause(s.ctx)}
 	}
-	if h := s.locks[r.name]; !h.granted {
-		h.granted = true
-		s.changeLabel("GET_LOCK(%s, 0)", r.name, h.label)
-	}
+	h := s.locks[r.name]
+	h.granted = true
+	s.publishLabel(r.name, h)
 	s.stopWaiting(r)
 	return driver.Answer{State: driver.Granted, From: sent, Left: s.timeout}
 }

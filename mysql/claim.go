@@ -9,6 +9,7 @@ type claimState struct {
 	lost      func(error)
 	granted   bool
 	label     []byte        // what it shows to others while it has the lock; usually nil
+	published bool          // its label has found room
 	freed     chan struct{} // closed when the claim no longer has the lock
 }
 
@@ -38,9 +39,7 @@ func (s *session) owns(r request) bool {
 // forget records that the request's claim does not have the lock. s.mu is held.
 func (s *session) forget(r request) {
 	if s.owns(r) {
-		if h := s.locks[r.name]; h.granted {
-			s.changeLabel("RELEASE_LOCK(%s)", r.name, h.label)
-		}
+		s.withdrawLabel(r.name, s.locks[r.name])
 		close(s.locks[r.name].freed)
 		delete(s.locks, r.name)
 	}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"regexp"
+	"strings"
 	"time"
 
 	client "github.com/go-sql-driver/mysql"
@@ -39,6 +40,7 @@ type conn struct {
 	opened   driver.Instant
 	slow     bool // see slowDial
 	readOnly bool
+	mariaDB  bool
 
 	// prepare sets these: see session.
 	timeout time.Duration
@@ -156,6 +158,7 @@ func (c *conn) open(ctx context.Context, config *client.Config, progress func())
 	}
 	// The version comes first: other products fail later checks for misleading reasons.
 	version, id := c.raw.parseGreeting()
+	c.mariaDB = strings.Contains(version, "MariaDB")
 	if err = cmp.Or(checkTopology(map[string]string{"version": version}), err); err != nil {
 		return err
 	}

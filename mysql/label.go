@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"math/bits"
 	"strconv"
 	"strings"
 
@@ -15,11 +16,49 @@ import (
 // rights a user can neither list locks nor see anything else of another user's connection, but
 // can ask who has a lock of a given name.
 
+// On MariaDB a GET_LOCK takes longer the more locks its connection has: 16,000 take about ten seconds
+// in all. So only a session's first labels are sent before their claims are answered. keepAliveLoop
+// sends the others in small statements, between those of the claims.
+const (
+	maxPromptLabelLocks  = 1 << 12
+	maxMariaDBLabelLocks = 1 << 14
+	maxLabelChanges      = 1 << 17 // terms may change faster than their labels
+	labelBatch           = 64
+)
+
 // labelBit returns the name of the lock for a bit of a label, up to the connection's id. The id
 // keeps a leader's bits apart from those that the one before has not released yet.
 func labelBit(name string, bit int) string {
 	sum := sha256.Sum256([]byte(name))
 	return fmt.Sprintf("interlock-label/%x/%d/", sum[:10], bit)
+}
+
+// publishLabel shows the label of a granted claim, if there is room. Each renewal tries again. s.mu is held.
+func (s *session) publishLabel(name string, h *claimState) {
+	if h.published || h.label == nil {
+		return
+	}
+	total := s.labelLocks + countBits(h.label)
+	if s.conn.mariaDB && total > maxMariaDBLabelLocks || len(s.labelChanges) > maxLabelChanges {
+		return
+	}
+	h.published, s.labelLocks = true, total
+	s.changeLabel("GET_LOCK(%s, 0)", name, h.label)
+}
+
+// withdrawLabel undoes publishLabel. s.mu is held.
+func (s *session) withdrawLabel(name string, h *claimState) {
+	if h.published {
+		s.labelLocks -= countBits(h.label)
+		s.changeLabel("RELEASE_LOCK(%s)", name, h.label)
+	}
+}
+
+func countBits(encoded []byte) (n int) {
+	for _, b := range encoded {
+		n += bits.OnesCount8(b)
+	}
+	return n
 }
 
 // changeLabel adds calls, such as "RELEASE_LOCK(%s)", for the bits of a label to those that
@@ -36,8 +75,23 @@ func (s *session) changeLabel(call, name string, encoded []byte) {
 // has the turn.
 func (s *session) sendLabelChanges() {
 	s.mu.Lock()
+	limit := len(s.labelChanges)
+	if max(limit, s.labelLocks) > maxPromptLabelLocks {
+		limit = 0
+	}
+	s.mu.Unlock()
+	s.sendLabelBatch(limit)
+}
+
+// sendLabelBatch makes up to limit calls, and leaves the rest to keepAliveLoop. The caller has the turn.
+func (s *session) sendLabelBatch(limit int) {
+	s.mu.Lock()
 	calls := s.labelChanges
 	s.labelChanges = nil
+	if len(calls) > limit {
+		calls, s.labelChanges = calls[:limit], calls[limit:]
+		s.wakeKeepAlive()
+	}
 	s.mu.Unlock()
 	if len(calls) == 0 {
 		return

@@ -3,12 +3,15 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
 )
 
@@ -55,6 +58,47 @@ func leaderLabels(t *testing.T, server *testserver.MariaDB) {
 		if !free {
 			t.Fatalf("bit %d of a label is left", bit)
 		}
+	}
+}
+
+// laterLabels pretends that a session has many labels, which would take the server seconds.
+func laterLabels(t *testing.T, server *testserver.MariaDB) {
+	s, first := openStore(t, server), claim(t, "first")
+	do(t, s, first, driver.Take, driver.Granted)
+	on := first.Data.(*session)
+	pretend := func(n int) (before int) {
+		on.mu.Lock()
+		defer on.mu.Unlock()
+		before, on.labelLocks = on.labelLocks, n
+		return before
+	}
+	pretend(maxMariaDBLabelLocks)
+	c := claim(t, "leader")
+	c.Name, c.Owner, c.Publish = fmt.Sprint(c.Name, " leader"), "web-1:8080", true
+	do(t, s, c, driver.Take, driver.Granted)
+	if n := pretend(maxPromptLabelLocks); n != maxMariaDBLabelLocks {
+		t.Errorf("labels have %d locks", n)
+	}
+	do(t, s, c, driver.Renew, driver.Granted)
+	expect.Within(t, time.Minute, "the label, once there is room", func() bool {
+		entries, err := s.Inspect(t.Context(), c.Name)
+		must(t, err)
+		return len(entries) == 1 && entries[0].Owner == c.Owner
+	})
+	do(t, s, c, driver.Free, driver.Gone)
+	if n := pretend(0); n != maxPromptLabelLocks {
+		t.Errorf("a released label still counts with %d locks", n-maxPromptLabelLocks)
+	}
+	do(t, s, first, driver.Free, driver.Gone)
+}
+
+func TestSendLabelChanges_ManyLabels_NoClaimWaits(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	s := &session{ctx: ended, calls: 1, wake: make(chan struct{}, 1), labelLocks: maxPromptLabelLocks + 1, labelChanges: []string{"1"}}
+	s.sendLabelChanges()
+	if len(s.labelChanges) != 1 || len(s.wake) != 1 {
+		t.Error("the change was not left to keepAliveLoop")
 	}
 }
 

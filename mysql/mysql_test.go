@@ -40,6 +40,7 @@ func TestOneServer(t *testing.T) {
 		"parts of a second are refused":            partsRefused,
 		"an outage brings few connections":         fewDials,
 		"a leader shows its label":                 leaderLabels,
+		"a label waits for room":                   laterLabels,
 		"waiting calls share a statement":          waitingCallsShare,
 		"the server derives the names of slots":    slotNames,
 		"a count finds a read-only server":         countOnReplica,

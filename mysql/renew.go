@@ -40,7 +40,7 @@ func (s *session) keepAliveLoop(ctx context.Context) {
 	for wait := interval; ; {
 		select {
 		case <-time.After(wait):
-		case <-s.unreserve:
+		case <-s.wake:
 		case <-ctx.Done():
 			return
 		}
@@ -50,6 +50,7 @@ func (s *session) keepAliveLoop(ctx context.Context) {
 			return
 		}
 		s.releaseReservations()
+		s.sendLabelBatch(labelBatch)
 		s.mu.Lock()
 		now := driver.Now()
 		needed := len(s.locks) > 0 || s.conn.slow
@@ -63,6 +64,14 @@ func (s *session) keepAliveLoop(ctx context.Context) {
 		}
 		<-s.turn
 		s.use(0)
+	}
+}
+
+// wakeKeepAlive has keepAliveLoop release reservations and change labels now.
+func (s *session) wakeKeepAlive() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
 	}
 }
 

@@ -22,7 +22,7 @@ type session struct {
 	turn chan struct{} // a semaphore for the use of conn
 	conn *conn
 
-	unreserve chan struct{} // gets a value when a reservation is no longer needed
+	wake chan struct{} // see wakeKeepAlive
 
 	mu       sync.Mutex
 	lastSent driver.Instant         // when the last statement was sent
@@ -34,6 +34,7 @@ type session struct {
 	retired  bool                   // it gets no new locks, and ends after the last one
 
 	labelChanges []string // see changeLabel
+	labelLocks   int      // how many locks its labels have after labelChanges
 
 	used    driver.Instant     // when it was last chosen for a Take
 	dialing bool               // it has not reached the server yet
@@ -52,7 +53,7 @@ const (
 func newSession(store *Store, timeout time.Duration) *session {
 	now := driver.Now()
 	s := &session{
-		began: now, timeout: timeout, turn: make(chan struct{}, 1), unreserve: make(chan struct{}, 1),
+		began: now, timeout: timeout, turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		lastSent: now, used: now, busy: true, dialing: true, locks: make(map[string]*claimState), waiters: make(map[string]*waiter),
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())

@@ -72,10 +72,7 @@ func pollPause() time.Duration { return pollInterval/2 + backoff.Jitter(pollInte
 func (s *session) stopWaiting(r request) {
 	if w := s.waiters[r.name]; w != nil && w.id == r.id {
 		w.id = ""
-		select {
-		case s.unreserve <- struct{}{}:
-		default:
-		}
+		s.wakeKeepAlive()
 	}
 }
 
