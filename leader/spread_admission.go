@@ -70,7 +70,6 @@ func (b *balancer) updateActive(ctx context.Context) error {
 	if first && a.joinedOthers {
 		a.firstShareUntil = time.Now().Add(m.ttl + b.workers.stopWithin)
 	}
-	b.search.restart(b.searchTime())
 	return nil
 }
 

@@ -25,7 +25,7 @@ import (
 //  5. After a new process has died, further ones wait before they become active (spread_admission.go).
 
 const (
-	// recountInterval replaces pollInterval while a change is under way.
+	// recountInterval replaces pollInterval while a count is not accepted yet.
 	recountInterval = 250 * time.Millisecond
 	// idleInterval is how often a process looks for changes of which it has had no sign.
 	idleInterval = 30 * time.Second
@@ -127,6 +127,9 @@ func (b *balancer) step(ctx context.Context) (time.Time, error) {
 	}
 	err = worse(err, b.balance(ctx), b.signal(ctx))
 	due, takeErr := b.take(ctx)
+	if askAt := b.shares.askAt; time.Now().Before(askAt) {
+		due = earlier(due, askAt)
+	}
 	return earlier(due, b.countDue), worse(err, takeErr)
 }
 
@@ -176,13 +179,19 @@ func (b *balancer) recount(ctx context.Context) error {
 	accepted := b.count.observe(max(1, seen), time.Now())
 	if accepted && (active.any() || before.interrupted || before.n != b.count.n) {
 		b.groupChanged = time.Now()
-		if before.interrupted || b.missing() > 0 {
+		if before.interrupted {
 			b.search.restart(b.searchTime())
+		} else if b.missing() > 0 {
+			b.search.restart(settleTime)
 		}
 	}
-	b.countDue = time.Now().Add(pollInterval)
-	if !accepted || starting || time.Since(b.groupChanged) < 2*pollInterval {
+	switch {
+	case !accepted:
 		b.countDue = time.Now().Add(recountInterval)
+	case time.Since(b.groupChanged) < 2*pollInterval:
+		b.countDue = time.Now().Add(pollInterval / 2)
+	default:
+		b.countDue = time.Now().Add(pollInterval)
 	}
 	return nil
 }
@@ -190,7 +199,7 @@ func (b *balancer) recount(ctx context.Context) error {
 // readFreed restarts the search if another process has given names up.
 func (b *balancer) readFreed(ctx context.Context, now bool) error {
 	freed := &b.members.freed
-	if !now && b.missing() <= 0 && time.Since(freed.readAt) < freedInterval {
+	if age := time.Since(freed.readAt); !now && (age < pollInterval || age < freedInterval && b.missing() == 0) {
 		return nil
 	}
 	if _, err := b.members.read(ctx, freed); err != nil {

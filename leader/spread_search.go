@@ -27,7 +27,7 @@ type search struct {
 	due          time.Time // of the next fast batch
 	pause        backoff.Exponential
 
-	lastBatch, lastTake, lastPass time.Time
+	restarted, lastBatch, lastTake, lastPass time.Time
 
 	failures int // of batches since the restart
 	pass
@@ -45,7 +45,7 @@ type pass struct {
 // restart is for names that may have become free, or may do so within d.
 func (s *search) restart(d time.Duration) {
 	s.prolong(d)
-	s.due, s.failures = time.Now(), 0
+	s.restarted, s.due, s.failures = time.Now(), time.Now(), 0
 	s.tried, s.found, s.lastFind = 0, 0, 0
 	s.pause = backoff.Exponential{Min: minPassPause, Max: maxPassPause}
 }

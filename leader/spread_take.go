@@ -59,6 +59,8 @@ func (b *balancer) passInterval() time.Duration {
 func (b *balancer) take(ctx context.Context) (time.Time, error) {
 	missing, next := b.missing(), b.countDue
 	switch {
+	case b.countFailed && !b.members.all.isHeld(): // it cannot lock either
+		return next, nil
 	case b.countFailed: // nothing else tells this process that another has died
 		b.search.prolong(0)
 	case b.count.isRecovering() || b.isCountStale():
@@ -141,6 +143,8 @@ func (b *balancer) takeFound(ctx context.Context, missing int) (time.Time, error
 		due = s.due
 	case len(s.queue) > 0: // those that are still below their share go first
 		due = later(s.due, s.lastTake.Add(time.Duration(len(b.names))*searchTimePerName))
+	case !s.began.Before(s.restarted): // it only looks for names that become free late
+		due = later(s.due, s.lastPass.Add(b.passInterval()+maxPassPause))
 	default:
 		due = later(s.due, s.lastPass.Add(b.passInterval()))
 	}
