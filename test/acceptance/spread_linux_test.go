@@ -109,6 +109,7 @@ func (g *spreadGroup) play() []string {
 
 // requestsAtRest returns those of one process in a second.
 func (g *spreadGroup) requestsAtRest() float64 {
+	time.Sleep(spreadTTL) // the search after the last event
 	before, began := g.requests(), time.Now()
 	time.Sleep(spreadTTL)
 	return float64(g.requests()-before) / time.Since(began).Seconds() / spreadProcesses
