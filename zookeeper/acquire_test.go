@@ -9,9 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/zookeeper/internal/wire"
@@ -84,6 +86,13 @@ func (r *requestLog) add(op int32) {
 	if op == wire.OpSync && r.onSync != nil {
 		r.onSync()
 	}
+}
+
+// count returns how many requests of one kind there were since the last call of want.
+func (r *requestLog) count(op string) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strings.Count(strings.Join(r.ops, " "), op)
 }
 
 // want checks the requests since its last call.
@@ -250,5 +259,42 @@ func TestTake_WokenWhileAnotherHolds_Waits(t *testing.T) {
 			wake(t, st, c)
 			wantHeld(t, c)
 		})
+	}
+}
+
+func TestAcquire_HandOffInAnOldSession_SendsNoRenewal(t *testing.T) {
+	t.Parallel()
+	z, o := sharedServer(t)
+	o.Tick = 2 * time.Second // the default, of which two are more than ttl/8
+	other, ctx := storeOn(t, z.Addrs(), o), expect.Context(t)
+	log := logRequests(t, z.Addrs()[0], other.queue("n"))
+	l, st := withStore(t, []string{log.addr}, o)
+	holder := taken(t, other, "n")
+	s, err := st.pool.Enter(ctx, ttl)
+	must(t, err)
+	st.pool.Leave(s)
+	within(t, waitLimit, "the session's proof is old", func() bool { return s.age() > ttl/8 })
+
+	got := make(chan error, 1)
+	go func() {
+		_, err := l.Acquire(ctx, "n", lock.TTL(ttl), lock.NoRenew()) // so that no later renewal is counted
+		got <- err
+	}()
+	within(t, waitLimit, "the waiter marks its node", func() bool { return log.count("multi") == 1 })
+	must(t, holder.Free(ctx))
+	granted(t, got)
+	if n := log.count("multi") - 1; n != 1 {
+		t.Errorf("the hand-off took %d transactions, want 1", n)
+	}
+}
+
+func TestCanProveMore_GrantOlderThanTheSessionsProof_True(t *testing.T) {
+	t.Parallel()
+	z, o := sharedServer(t)
+	st := storeOn(t, z.Addrs(), o)
+	c := taken(t, st, "n")
+	c.From = c.From.Add(-o.Tick / 2)
+	if !st.CanProveMore(&c.Claim) {
+		t.Error("the grant would not be renewed")
 	}
 }

@@ -65,6 +65,34 @@ func TestAcquire_OldProofAfterAWaitOrWithNoRenew_HasTheFullTTL(t *testing.T) {
 	}
 }
 
+// lagging is a store that says whether a renewal would prove more than its grant.
+type lagging struct {
+	*fake
+	more bool
+}
+
+func (s lagging) CanProveMore(*driver.Claim) bool { return s.more }
+
+func TestAcquire_OldProofAfterAWait_IsRenewedOnlyIfThatProvesMore(t *testing.T) {
+	for want, more := range []bool{false, true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			f := newFake()
+			f.acquire = func(_ context.Context, c *driver.Claim) error {
+				if f.asked() == 1 {
+					return &lock.HeldError{}
+				}
+				c.From = c.Sent.Add(-lock.DefaultTTL / 6)
+				return nil
+			}
+			l, _ := on(t, lagging{f, more})
+			must(t, l)
+			if got := len(f.renewals); got != want {
+				t.Errorf("a renewal proves more: %t; got %d renewals, want %d", more, got, want)
+			}
+		})
+	}
+}
+
 func TestMaxHold_SlowGrant_CountsFromTheReplyAsMinHoldDoes(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		f := newFake()

@@ -15,6 +15,20 @@ func (s *Session) ConfirmedAt() driver.Instant {
 	return s.trust.from
 }
 
+// ConfirmableAt returns what ConfirmedAt would be after a transaction that is sent now. It proves nothing.
+func (s *Session) ConfirmableAt() driver.Instant {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.trust
+	t.heard = slices.Clone(t.heard)
+	now := driver.Now()
+	t.answered(now, now, true)
+	if s.conn != nil {
+		t.greeted(s.conn.since)
+	}
+	return t.from
+}
+
 // recordReply records an answer. quorum is set if a quorum of the servers had to agree on it.
 func (s *Session) recordReply(sent driver.Instant, sc *serverConn, quorum bool) {
 	s.mu.Lock()

@@ -74,3 +74,22 @@ func TestConfirmedAt_OnlyReads_DoesNotAdvance(t *testing.T) {
 		t.Error("a write has proven nothing")
 	}
 }
+
+func TestConfirmableAt_OldReadOrNewConnection_CountsButConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	start := driver.Now().Add(-3 * time.Hour)
+	old, recent := start.Add(time.Hour), driver.Now()
+	s := &Session{trust: trust{from: start, lag: time.Hour, heard: []heard{{old, old}, {recent, recent}}}}
+	for range 2 {
+		if got := s.ConfirmableAt(); got != old {
+			t.Errorf("a transaction would prove %v after the old read", got.Sub(old))
+		}
+	}
+	s.conn = &serverConn{since: recent}
+	if got := s.ConfirmableAt(); got != recent {
+		t.Errorf("a transaction would prove %v after the handshake", got.Sub(recent))
+	}
+	if got := s.ConfirmedAt(); got != start {
+		t.Errorf("trust has grown by %v without a transaction", got.Sub(start))
+	}
+}
