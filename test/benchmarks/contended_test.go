@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	contendedTable = &table{name: "Contended", columns: contendedColumns, rows: contenders}
-	crowdTable     = &table{name: "Crowd", columns: contendedColumns, rows: contenders}
+	contendedTable = &table{name: "RedisContended", columns: contendedColumns, rows: contenders}
+	crowdTable     = &table{name: "RedisCrowd", columns: contendedColumns, rows: contenders}
 
 	contenders       = []contestant{baton, interlock, redislockPeer, redsyncPeer, rueidislockPeer}
 	contendedColumns = []column{
@@ -27,20 +27,13 @@ const requestsEach = "requests each"
 // counts reports whether a table of contended locks tells what was sent.
 func (t *table) counts() bool { return t.columns[len(t.columns)-1].title == requestsEach }
 
-// BenchmarkContended is 8 clients that take one name again and again and hold it
-// for no time.
-func BenchmarkContended(b *testing.B) { contend(b, contendedTable, server(b), 8) }
-
-// BenchmarkCrowd is the same with 32, to show what grows with their number.
-func BenchmarkCrowd(b *testing.B) { contend(b, crowdTable, server(b), 32) }
-
-func contend(b *testing.B, t *table, addr string, clients int) {
-	atEachRTT(b, t, addr, func(b *testing.B, r *result, addr string) { contendAt(b, r, addr, clients) })
+// contend is clients that take one name again and again, and hold it for the table's time.
+func contend(t *table, clients int) workload {
+	return workload{table: t, clients: clients, callers: 1, measure: measureContention}
 }
 
-func contendAt(b *testing.B, r *result, addr string, clients int) {
+func measureContention(b *testing.B, r *result, entries []*entry) {
 	slice := r.turn(max(300*time.Millisecond, 100*r.hold))
-	entries := enter(b, r, addr, clients, 1)
 	warmUp(b, r, entries, func(ctx context.Context, e *entry) error {
 		e.prepare(b)
 		_, err := e.scramble(ctx, 1, r.hold) // once each
@@ -51,7 +44,7 @@ func contendAt(b *testing.B, r *result, addr string, clients int) {
 		s, err := e.scramble(ctx, slice, r.hold)
 		requests := e.wire.requests.Load() - before
 		longest := micros(s.longest) / 1e3
-		values := []float64{s.total / s.took.Seconds(), longest, longest, s.jain(clients)}
+		values := []float64{s.total / s.took.Seconds(), longest, longest, s.jain(len(e.clients))}
 		if r.counts() {
 			values = append(values, float64(requests)/s.total)
 		}

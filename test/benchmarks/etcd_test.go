@@ -77,13 +77,16 @@ func etcdServer(b *testing.B) string {
 	return strings.Join(testserver.NeedEtcd(b, testserver.EtcdOptions{Durable: true}).Addrs(), ",")
 }
 
-func BenchmarkEtcdPair(b *testing.B) {
-	pair(b, etcdPairTable, etcdServer(b), 100*time.Millisecond)
+func BenchmarkEtcd(b *testing.B) {
+	runWorkloads(b, etcdServer(b),
+		pair(etcdPairTable, 100*time.Millisecond),
+		callers(etcdCallersTable, 32, long),
+		callers(etcdCrowdTable, 128, long),
+		handOff(etcdHandOffTable),
+		contend(etcdContendedTable, 8),
+		contend(etcdHoldTable, 8),
+	)
 }
-func BenchmarkEtcdCallers(b *testing.B)   { callers(b, etcdCallersTable, etcdServer(b), 32, long) }
-func BenchmarkEtcdCrowd(b *testing.B)     { callers(b, etcdCrowdTable, etcdServer(b), 128, long) }
-func BenchmarkEtcdHandOff(b *testing.B)   { handOff(b, etcdHandOffTable, etcdServer(b)) }
-func BenchmarkEtcdContended(b *testing.B) { contend(b, etcdContendedTable, etcdServer(b), 8) }
 
 func newEtcd(addr string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: strings.Split(addr, ","), Logger: zap.NewNop()})

@@ -13,7 +13,7 @@ var ping = contestant{name: "bare: a round trip (PING)", open: func(_ context.Co
 }, endless: true, once: pingOnce}
 
 var handOffTable = &table{
-	name: "HandOff",
+	name: "RedisHandOff",
 	columns: []column{
 		{title: "p50 µs", format: "%.0f"},
 		{title: "round trips", format: "%.1f", of: ping.name},
@@ -21,15 +21,14 @@ var handOffTable = &table{
 	rows: []contestant{ping, baton, interlock, redislockPeer, redsyncPeer, rueidislockPeer},
 }
 
-// BenchmarkHandOff is the time from the start of a Release to the return of
+// handOff is the time from the start of a Release to the return of
 // Acquire in the one other client, which waits.
-func BenchmarkHandOff(b *testing.B) { handOff(b, handOffTable, server(b)) }
+func handOff(t *table) workload {
+	return workload{table: t, clients: 2, callers: 1, measure: measureHandOff}
+}
 
-func handOff(b *testing.B, t *table, addr string) { atEachRTT(b, t, addr, handOffAt) }
-
-func handOffAt(b *testing.B, r *result, addr string) {
+func measureHandOff(b *testing.B, r *result, entries []*entry) {
 	perRound := sized(5, 1)
-	entries := enter(b, r, addr, 2, 1)
 	for _, e := range entries {
 		e.prepare(b)
 	}

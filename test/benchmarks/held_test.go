@@ -26,30 +26,23 @@ var heldTable = &table{
 func BenchmarkHeld(b *testing.B) {
 	const ttl = 5 * time.Second
 	locks, period := sized(2000, 20), sized(ttl/3, 0)
-	addr := server(b)
+	addr := redisServer(b)
 	names := manyNames("held", locks)
 	var entries []*entry
 	for _, row := range heldTable.rows {
-		entries = append(entries, &entry{contestant: row})
+		e := &entry{contestant: row}
+		e.connect(b, addr, 1, options{ttl: ttl, renew: true, dial: e.wire.dial})
+		entries = append(entries, e)
 	}
+	age()
 	inTurns(b, &result{table: heldTable, rtt: loopback, rows: heldTable.rows}, entries, func(ctx context.Context, e *entry) ([]float64, error) {
-		c, err := e.open(ctx, addr, options{ttl: ttl, renew: true, dial: e.wire.dial})
-		if err != nil {
-			return nil, err
-		}
-		e.clients = []client{c}
-		defer func() {
-			if err := c.close(); err != nil {
-				b.Errorf("%s: close: %v", e.name, err)
-			}
-		}()
 		if err := e.pair(ctx, "held:first"); err != nil { // connections and scripts
 			return nil, err
 		}
 		held := make([]hold, 0, locks)
 		before, goroutines := settled(), runtime.NumGoroutine()
 		for _, name := range names {
-			h, err := c.acquire(ctx, name)
+			h, err := e.clients[0].acquire(ctx, name)
 			if err != nil {
 				return nil, err
 			}
@@ -62,8 +55,8 @@ func BenchmarkHeld(b *testing.B) {
 		time.Sleep(period)
 		values := []float64{
 			float64(goroutines) / float64(locks),
-			float64(after.HeapAlloc-before.HeapAlloc) / 1024 / float64(locks),
-			float64(after.StackInuse-before.StackInuse) / 1024 / float64(locks),
+			(float64(after.HeapAlloc) - float64(before.HeapAlloc)) / 1024 / float64(locks),
+			(float64(after.StackInuse) - float64(before.StackInuse)) / 1024 / float64(locks),
 			float64(e.wire.requests.Load() - requests),
 			float64(e.wire.writes.Load() - writes),
 		}

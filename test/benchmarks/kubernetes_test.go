@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/kubernetes"
@@ -26,7 +27,21 @@ import (
 )
 
 // campaign calls lead once it is the leader, and steps down when ctx ends.
-type campaign func(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error
+type campaign func(ctx context.Context, c candidate, name string, lead func()) error
+
+// candidate is one process of an election.
+type candidate struct {
+	client *coordination.CoordinationV1Client
+	locker lock.Locker
+}
+
+func newCandidate(b *testing.B, config *rest.Config) candidate {
+	client := coordination.NewForConfigOrDie(config)
+	locker, err := kubernetes.New(b.Context(), client, kubernetes.Options{Namespace: "shop"})
+	expect.OK(b, err)
+	b.Cleanup(func() { expect.OK(b, locker.Close()) })
+	return candidate{client, locker}
+}
 
 var (
 	kubeElector = contestant{name: "client-go leaderelection"}
@@ -44,15 +59,20 @@ func BenchmarkKubernetesLeader(b *testing.B) {
 	d := catalog.Named("kubernetes").Deploy(b, catalog.Options{Route: latency.Route(b, chosenRTT)})
 	config, err := clientcmd.BuildConfigFromFlags("", d.Admin.(*catalog.Kubernetes).AppConfig)
 	expect.OK(b, err)
+	elections := sized(15, 1)
+	candidates := make([][2]candidate, elections)
+	for i := range candidates {
+		candidates[i] = [2]candidate{newCandidate(b, config), newCandidate(b, config)}
+	}
+	age()
 	r := &result{table: kubeLeaderTable, rtt: chosenRTT, rows: kubeLeaderTable.rows}
 	inTurns(b, r, []*entry{{contestant: kubeElector}, {contestant: interlock}}, func(ctx context.Context, e *entry) ([]float64, error) {
-		elections := sized(15, 1)
 		millis, errs := make([]float64, elections), make([]error, elections)
 		var all sync.WaitGroup
 		for i := range elections {
 			all.Go(func() {
 				var took time.Duration
-				took, errs[i] = changeLeader(ctx, config, campaigns[e.name])
+				took, errs[i] = changeLeader(ctx, candidates[i], campaigns[e.name])
 				millis[i] = micros(took) / 1000
 			})
 		}
@@ -61,13 +81,12 @@ func BenchmarkKubernetesLeader(b *testing.B) {
 	})
 }
 
-func changeLeader(ctx context.Context, config *rest.Config, run campaign) (time.Duration, error) {
+func changeLeader(ctx context.Context, candidates [2]candidate, run campaign) (time.Duration, error) {
 	name := "leader-" + strings.ToLower(rand.Text())
 	ctx, stopAll := context.WithCancel(ctx)
 	leads, ended := make(chan time.Time, 2), make(chan error, 2)
-	start := func(ctx context.Context) {
-		client := coordination.NewForConfigOrDie(config)
-		go func() { ended <- run(ctx, client, name, func() { leads <- time.Now() }) }()
+	start := func(ctx context.Context, c candidate) {
+		go func() { ended <- run(ctx, c, name, func() { leads <- time.Now() }) }()
 	}
 	next := func() time.Time {
 		select {
@@ -78,9 +97,9 @@ func changeLeader(ctx context.Context, config *rest.Config, run campaign) (time.
 		}
 	}
 	first, stopFirst := context.WithCancel(ctx)
-	start(first)
+	start(first, candidates[0])
 	next()
-	start(ctx)
+	start(ctx, candidates[1])
 	time.Sleep(500*time.Millisecond + sized(backoff.Jitter(2*time.Second), 0)) // at any phase of the follower's polling
 	stopped := time.Now()
 	stopFirst()
@@ -89,13 +108,8 @@ func changeLeader(ctx context.Context, config *rest.Config, run campaign) (time.
 	return took, errors.Join(timeout, <-ended, <-ended)
 }
 
-func campaignOurs(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error {
-	locker, err := kubernetes.New(ctx, client, kubernetes.Options{Namespace: "shop"})
-	if err != nil {
-		return err
-	}
-	defer locker.Close()
-	err = leader.Run(ctx, locker, name, func(ctx context.Context, _ leader.Term) error {
+func campaignOurs(ctx context.Context, c candidate, name string, lead func()) error {
+	err := leader.Run(ctx, c.locker, name, func(ctx context.Context, _ leader.Term) error {
 		lead()
 		<-ctx.Done()
 		return nil
@@ -107,10 +121,10 @@ func campaignOurs(ctx context.Context, client *coordination.CoordinationV1Client
 }
 
 // campaignClientGo has the timings of Kubernetes' own controllers, and releases on cancel.
-func campaignClientGo(ctx context.Context, client *coordination.CoordinationV1Client, name string, lead func()) error {
+func campaignClientGo(ctx context.Context, c candidate, name string, lead func()) error {
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: &resourcelock.LeaseLock{
-			LeaseMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Client: client,
+			LeaseMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Client: c.client,
 			LockConfig: resourcelock.ResourceLockConfig{Identity: rand.Text()},
 		},
 		LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second, ReleaseOnCancel: true,

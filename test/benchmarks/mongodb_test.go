@@ -24,8 +24,12 @@ var (
 	mongoCallersTable = &table{name: "MongoDBCallers", columns: callersColumns(mongoBare), rows: mongoRows}
 )
 
-func BenchmarkMongoDBPair(b *testing.B)    { pair(b, mongoPairTable, mongoServer(b), 4*pairSlice) }
-func BenchmarkMongoDBCallers(b *testing.B) { callers(b, mongoCallersTable, mongoServer(b), 32, long) }
+func BenchmarkMongoDB(b *testing.B) {
+	runWorkloads(b, mongoServer(b),
+		pair(mongoPairTable, 4*pairSlice),
+		callers(mongoCallersTable, 32, long),
+	)
+}
 
 func mongoServer(b *testing.B) string {
 	return catalog.Named("mongodb").Deploy(b, catalog.Options{}).URL

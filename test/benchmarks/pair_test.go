@@ -13,7 +13,7 @@ import (
 )
 
 var pairTable = &table{
-	name: "Pair",
+	name: "RedisPair",
 	columns: []column{
 		{title: "p50 µs", format: "%.0f"},
 		{title: "× bare", format: "%.2f", of: bare.name},
@@ -22,20 +22,20 @@ var pairTable = &table{
 	rows: []contestant{bare, interlock, interlockEndless, redislockPeer, redsyncPeer, rueidislockPeer},
 }
 
-// BenchmarkPair is Acquire and Release by one caller, of a name that nobody else
-// wants; each time another name.
-func BenchmarkPair(b *testing.B) { pair(b, pairTable, server(b), pairSlice) }
-
 const pairSlice = 30 * time.Millisecond
 
-// pair is the benchmark on the store at addr, with turns of slice.
-func pair(b *testing.B, t *table, addr string, slice time.Duration) {
-	atEachRTT(b, t, addr, func(b *testing.B, r *result, addr string) { pairThen(b, r, addr, slice, func() {}) })
+// pair is Acquire and Release by one caller, of a name that nobody else wants; each time another
+// name. The contestants have turns of slice.
+func pair(t *table, slice time.Duration) workload { return pairAfter(t, slice, func(*testing.B) {}) }
+
+// pairAfter calls fault when every contestant has had each lock once.
+func pairAfter(t *table, slice time.Duration, fault func(*testing.B)) workload {
+	return workload{table: t, clients: 1, callers: 1, measure: func(b *testing.B, r *result, entries []*entry) {
+		measurePair(b, r, entries, slice, fault)
+	}}
 }
 
-// pairThen calls then when every contestant has had each lock once.
-func pairThen(b *testing.B, r *result, addr string, slice time.Duration, then func()) {
-	entries := enter(b, r, addr, 1, 1)
+func measurePair(b *testing.B, r *result, entries []*entry, slice time.Duration, fault func(*testing.B)) {
 	names := manyNames("pair", *ring)
 	warmUp(b, r, entries, func(ctx context.Context, e *entry) error {
 		for _, name := range names {
@@ -45,7 +45,7 @@ func pairThen(b *testing.B, r *result, addr string, slice time.Duration, then fu
 		}
 		return nil
 	})
-	then()
+	fault(b)
 	slice = r.turn(slice)
 	took := make([]time.Duration, 0, 1<<16)
 	inTurns(b, r, entries, func(ctx context.Context, e *entry) ([]float64, error) {
@@ -67,7 +67,7 @@ func pairThen(b *testing.B, r *result, addr string, slice time.Duration, then fu
 }
 
 var callersTable = &table{
-	name:    "Callers",
+	name:    "RedisCallers",
 	columns: callersColumns(bare),
 	rows:    []contestant{bare, interlock, interlockEndless, redislockPeer, redsyncPeer, rueidislockPeer},
 }
@@ -79,13 +79,7 @@ func callersColumns(bare contestant) []column {
 	}
 }
 
-// BenchmarkCallers is the same by 32 callers of one client at once.
-func BenchmarkCallers(b *testing.B) { callers(b, callersTable, server(b), 32, short) }
-
-var manyCallersTable = &table{name: "ManyCallers", columns: callersColumns(bare), rows: []contestant{bare, interlock}}
-
-// BenchmarkManyCallers is the same by 128.
-func BenchmarkManyCallers(b *testing.B) { callers(b, manyCallersTable, server(b), 128, short) }
+var manyCallersTable = &table{name: "RedisManyCallers", columns: callersColumns(bare), rows: []contestant{bare, interlock}}
 
 // Slices of a round, for stores in memory and for those whose disk makes a pair ten times as long.
 const (
@@ -96,11 +90,10 @@ const (
 var ring = flag.Int("ring", 16, "how many names each caller uses in turn")
 
 // callers lets each contestant have n callers for a slice of each round.
-func callers(b *testing.B, t *table, addr string, n int, slice time.Duration) {
+func callers(t *table, n int, slice time.Duration) workload {
 	each := sized(*ring, 1)
 	names := slices.Collect(slices.Chunk(manyNames("callers", n*each), each))
-	atEachRTT(b, t, addr, func(b *testing.B, r *result, addr string) {
-		entries := enter(b, r, addr, 1, n)
+	return workload{table: t, clients: 1, callers: n, measure: func(b *testing.B, r *result, entries []*entry) {
 		warmUp(b, r, entries, func(ctx context.Context, e *entry) error {
 			_, err := e.callAtOnce(ctx, names, func(done int) bool { return done < each })
 			return err
@@ -111,7 +104,7 @@ func callers(b *testing.B, t *table, addr string, n int, slice time.Duration) {
 			pairs, err := e.callAtOnce(ctx, names, func(done int) bool { return done == 0 || time.Since(began) < turn })
 			return []float64{float64(pairs) / time.Since(began).Seconds()}, err
 		})
-	})
+	}}
 }
 
 // callAtOnce runs a caller for each list of names, and returns how many locks they had.

@@ -45,22 +45,32 @@ func pgServer(b *testing.B) string {
 	return testserver.NeedPostgres(b, testserver.PostgresOptions{Own: true, Settings: []string{"max_connections=300"}}).URL()
 }
 
-func BenchmarkPostgresPair(b *testing.B)      { pair(b, pgPairTable, pgServer(b), pairSlice) }
-func BenchmarkPostgresToken(b *testing.B)     { pair(b, pgTokenTable, pgServer(b), pairSlice) }
-func BenchmarkPostgresCallers(b *testing.B)   { callers(b, pgCallersTable, pgServer(b), 32, short) }
-func BenchmarkPostgresCrowd(b *testing.B)     { callers(b, pgCrowdTable, pgServer(b), 128, short) }
-func BenchmarkPostgresHandOff(b *testing.B)   { handOff(b, pgHandOffTable, pgServer(b)) }
-func BenchmarkPostgresContended(b *testing.B) { contend(b, pgContendedTable, pgServer(b), 8) }
-
-// BenchmarkPostgresBesideLocks is BenchmarkPostgresContended while another session holds 3,000 locks.
-func BenchmarkPostgresBesideLocks(b *testing.B) {
+func BenchmarkPostgres(b *testing.B) {
 	url := pgServer(b)
-	other, err := pgx.Connect(b.Context(), url)
-	expect.OK(b, err)
-	defer other.Close(b.Context())
-	_, err = other.Exec(b.Context(), "SELECT pg_advisory_lock(n) FROM generate_series(1, 3000) n")
-	expect.OK(b, err)
-	contend(b, pgBesideTable, url, 8)
+	runWorkloads(b, url,
+		pair(pgPairTable, pairSlice),
+		pair(pgTokenTable, pairSlice),
+		callers(pgCallersTable, 32, short),
+		callers(pgCrowdTable, 128, short),
+		handOff(pgHandOffTable),
+		contend(pgContendedTable, 8),
+		contend(pgHoldTable, 8),
+		besideLocks(url, contend(pgBesideTable, 8)),
+	)
+}
+
+// besideLocks is w while another session holds 3,000 locks.
+func besideLocks(url string, w workload) workload {
+	measure := w.measure
+	w.measure = func(b *testing.B, r *result, entries []*entry) {
+		other, err := pgx.Connect(b.Context(), url)
+		expect.OK(b, err)
+		defer other.Close(b.Context())
+		_, err = other.Exec(b.Context(), "SELECT pg_advisory_lock(n) FROM generate_series(1, 3000) n")
+		expect.OK(b, err)
+		measure(b, r, entries)
+	}
+	return w
 }
 
 func openPGOurs(opts ...lock.SetupOption) func(context.Context, string, options) (client, error) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/redlock"
 )
 
@@ -62,48 +63,22 @@ func fiveServers(b *testing.B) ([]*testserver.Redis, string) {
 	return all, strings.Join(addrs, ",")
 }
 
-func BenchmarkRedlockPair(b *testing.B) {
-	_, addr := fiveServers(b)
-	pair(b, redlockTable, addr, 2*pairSlice)
-}
-
-func BenchmarkRedlockCallers(b *testing.B) {
-	_, addr := fiveServers(b)
-	callers(b, redlockCallers, addr, 32, short)
-}
-
-func BenchmarkRedlockCrowd(b *testing.B) {
-	_, addr := fiveServers(b)
-	callers(b, redlockMany, addr, 128, short)
-}
-
-// BenchmarkRedlockHanging is the same with one of the servers stopped, from when
-// all are connected.
-func BenchmarkRedlockHanging(b *testing.B) {
+// BenchmarkRedlock counts the requests to all five servers.
+func BenchmarkRedlock(b *testing.B) {
 	all, addr := fiveServers(b)
-	atEachRTT(b, redlockHanging, addr, func(b *testing.B, r *result, addr string) {
-		pairThen(b, r, addr, 2*pairSlice, func() {
-			if err := all[4].Pause(); err != nil {
-				b.Fatal(err)
-			}
-			b.Cleanup(func() {
-				if err := all[4].Resume(); err != nil {
-					b.Error(err)
-				}
-			})
-		})
-	})
-}
-
-func BenchmarkRedlockHandOff(b *testing.B) {
-	_, addr := fiveServers(b)
-	handOff(b, redlockHandOff, addr)
-}
-
-// BenchmarkRedlockContended counts the requests to all five servers.
-func BenchmarkRedlockContended(b *testing.B) {
-	_, addr := fiveServers(b)
-	contend(b, redlockCrowd, addr, 8)
+	pauseOne := func(b *testing.B) {
+		expect.OK(b, all[4].Pause())
+		b.Cleanup(func() { expect.OK(b, all[4].Resume()) })
+	}
+	runWorkloads(b, addr,
+		pair(redlockTable, 2*pairSlice),
+		callers(redlockCallers, 32, short),
+		callers(redlockMany, 128, short),
+		handOff(redlockHandOff),
+		contend(redlockCrowd, 8),
+		contend(redlockHold, 8),
+		pairAfter(redlockHanging, 2*pairSlice, pauseOne), // last, so that no other Locker meets the fault
+	)
 }
 
 func fiveClients(addr string, o options) (all []*goredis.Client) {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"testing"
 	"time"
-
-	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // entry is a contestant with clients of its own.
@@ -15,39 +13,6 @@ type entry struct {
 	wire    wire
 	rtt     time.Duration
 	lock    string // the name for which its clients contend
-}
-
-// server starts a Redis for one benchmark.
-func server(b *testing.B) string {
-	return testserver.NeedRedis(b, testserver.RedisOptions{Own: true}).Addr()
-}
-
-// enter opens n clients of each contestant, each for so many callers. If the table
-// has a column for it, their requests are counted.
-func enter(b *testing.B, r *result, addr string, n, callers int) []*entry {
-	b.Helper()
-	var entries []*entry
-	for _, row := range r.rows {
-		e := &entry{contestant: row, rtt: r.rtt, lock: "contended:" + rttName(r.rtt) + ":" + row.name}
-		o := options{ttl: defaultTTL, rtt: r.rtt, callers: callers}
-		if r.counts() {
-			o.dial = e.wire.dial
-		}
-		for range n {
-			c, err := row.open(context.Background(), addr, o)
-			if err != nil {
-				b.Fatalf("%s: %v", row.name, err)
-			}
-			b.Cleanup(func() {
-				if err := c.close(); err != nil {
-					b.Errorf("%s: close: %v", row.name, err)
-				}
-			})
-			e.clients = append(e.clients, c)
-		}
-		entries = append(entries, e)
-	}
-	return entries
 }
 
 // preparer is a client whose locks need something beforehand.

@@ -46,24 +46,19 @@ func rttName(rtt time.Duration) string {
 	return rtt.String()
 }
 
-// atEachRTT calls measure with an empty result for t, and with addr behind proxies: for -rtt, or
-// with -update for each round-trip time at which the page shows t.
-func atEachRTT(b *testing.B, t *table, addr string, measure func(b *testing.B, r *result, addr string)) {
-	rtts := []time.Duration{chosenRTT}
+// rtts returns -rtt, or with -update each round-trip time at which the page shows t.
+func (t *table) rtts() []time.Duration {
 	if *update && inSummary(t) {
-		rtts = summaryRTTs
+		return summaryRTTs
 	}
-	for _, rtt := range rtts {
-		b.Run(rttName(rtt), func(b *testing.B) {
-			r := &result{table: t, rtt: rtt, rows: t.rows}
-			if rtt != chosenRTT { // the summary needs no other library
-				r.rows = slices.DeleteFunc(slices.Clone(t.rows), func(c contestant) bool {
-					return c.name != interlock.name && c.name != t.reference()
-				})
-			}
-			measure(b, r, behindProxies(b, addr, rtt))
-		})
-	}
+	return []time.Duration{chosenRTT}
+}
+
+// rowsAt returns the contestants at a round-trip time. The summary needs no other library.
+func (t *table) rowsAt(rtt time.Duration) []contestant {
+	return slices.DeleteFunc(slices.Clone(t.rows), func(c contestant) bool {
+		return rtt != chosenRTT && c.name != interlock.name && c.name != t.reference()
+	})
 }
 
 // behindProxies takes a URL, or a list of host:port with commas.

@@ -24,8 +24,12 @@ var (
 	s3CallersTable = &table{name: "S3Callers", columns: callersColumns(s3Bare), rows: s3Rows}
 )
 
-func BenchmarkS3Pair(b *testing.B)    { pair(b, s3PairTable, s3Server(b), 4*pairSlice) }
-func BenchmarkS3Callers(b *testing.B) { callers(b, s3CallersTable, s3Server(b), 32, long) }
+func BenchmarkS3(b *testing.B) {
+	runWorkloads(b, s3Server(b),
+		pair(s3PairTable, 4*pairSlice),
+		callers(s3CallersTable, 32, long),
+	)
+}
 
 func s3Server(b *testing.B) string { return catalog.Named("s3").Deploy(b, catalog.Options{}).URL }
 

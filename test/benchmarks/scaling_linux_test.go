@@ -50,6 +50,11 @@ func TestScaling(t *testing.T) {
 			l, err := lock.Open(t.Context(), url, lock.TTL(ttl))
 			expect.OK(t, err)
 			t.Cleanup(func() { _ = l.Close() })
+			if *update {
+				_, err := l.Acquire(t.Context(), "kept") // see keepInUse
+				expect.OK(t, err)
+				age()
+			}
 
 			var pairs atomic.Int64
 			ctx, cancel := context.WithTimeout(t.Context(), lasts)

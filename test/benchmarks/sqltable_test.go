@@ -26,9 +26,14 @@ var (
 	sqlCallersTable = &table{name: "SQLTableCallers", columns: callersColumns(sqlBare), rows: sqlRows}
 )
 
-func BenchmarkSQLTablePair(b *testing.B)    { pair(b, sqlPairTable, sqlServer(b), 4*pairSlice) }
-func BenchmarkSQLTableCallers(b *testing.B) { callers(b, sqlCallersTable, sqlServer(b), 32, long) }
-func BenchmarkSQLTableHandOff(b *testing.B) { handOff(b, sqlHandOffTable, sqlServer(b)) }
+func BenchmarkSQLTable(b *testing.B) {
+	runWorkloads(b, sqlServer(b),
+		pair(sqlPairTable, 4*pairSlice),
+		callers(sqlCallersTable, 32, long),
+		handOff(sqlHandOffTable),
+		contend(sqlHoldTable, 8),
+	)
+}
 
 // sqlServer starts a Postgres with the bare client's table.
 func sqlServer(b *testing.B) string {

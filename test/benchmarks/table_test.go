@@ -21,7 +21,7 @@ type column struct {
 
 // table is what a benchmark measures, and of whom.
 type table struct {
-	name    string   // of the benchmark
+	name    string   // the store's benchmark, then the workload
 	columns []column // if it has ratios, the second is the first of them
 	rows    []contestant
 	hold    time.Duration // of a contended lock

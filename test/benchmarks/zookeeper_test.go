@@ -30,26 +30,30 @@ var (
 	}}
 
 	zkPairTable      = &table{name: "ZooKeeperPair", columns: pairTableColumns(zkBare), rows: []contestant{zkBare, zkOurs, zkEndless, zkLock}}
-	zkCallersTable   = &table{name: "ZooKeeperCallers", columns: callersColumns(zkBare), rows: []contestant{zkBare, zkOurs}}
+	zkCallersTable   = &table{name: "ZooKeeperCallers", columns: callersColumns(zkBare), rows: []contestant{zkBare, zkOurs, zkLock}}
 	zkCrowdTable     = &table{name: "ZooKeeperCrowd", columns: callersColumns(zkBare), rows: []contestant{zkBare, zkOurs}}
 	zkHandOffTable   = &table{name: "ZooKeeperHandOff", columns: handOffColumns(zkDelete), rows: []contestant{zkDelete, zkOurs, zkLock}}
 	zkContendedTable = &table{name: "ZooKeeperContended", columns: queuedColumns(zkQueue), rows: []contestant{zkQueue, zkOurs, zkLock}}
 )
 
-const zkTick = 200 * time.Millisecond
+// zkTick is the servers' default. The age of a session's proof depends on it.
+const zkTick = 2 * time.Second
 
 func zkServer(b *testing.B) string {
 	z := testserver.NeedZooKeeper(b, testserver.ZooKeeperOptions{Durable: true, Tick: zkTick, KeepContainers: true})
 	return strings.Join(z.Addrs(), ",")
 }
 
-func BenchmarkZooKeeperPair(b *testing.B) {
-	pair(b, zkPairTable, zkServer(b), 100*time.Millisecond)
+func BenchmarkZooKeeper(b *testing.B) {
+	runWorkloads(b, zkServer(b),
+		pair(zkPairTable, 100*time.Millisecond),
+		callers(zkCallersTable, 32, long),
+		callers(zkCrowdTable, 128, long),
+		handOff(zkHandOffTable),
+		contend(zkContendedTable, 8),
+		contend(zkHoldTable, 8),
+	)
 }
-func BenchmarkZooKeeperCallers(b *testing.B)   { callers(b, zkCallersTable, zkServer(b), 32, long) }
-func BenchmarkZooKeeperCrowd(b *testing.B)     { callers(b, zkCrowdTable, zkServer(b), 128, long) }
-func BenchmarkZooKeeperHandOff(b *testing.B)   { handOff(b, zkHandOffTable, zkServer(b)) }
-func BenchmarkZooKeeperContended(b *testing.B) { contend(b, zkContendedTable, zkServer(b), 8) }
 
 type silentLog struct{}
 
