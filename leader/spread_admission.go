@@ -66,7 +66,7 @@ func (b *balancer) updateActive(ctx context.Context) error {
 	}
 	first := a.entered.IsZero()
 	a.entered, a.reported = time.Now(), false
-	a.joinedOthers = !first || m.active.seenAfter(time.Now().Add(-2*recountInterval)) < len(m.active.holders)
+	a.joinedOthers = !first || time.Since(m.active.emptyAt) > 3*recountInterval
 	if first && a.joinedOthers {
 		a.firstShareUntil = time.Now().Add(m.ttl + b.workers.stopWithin)
 	}

@@ -24,7 +24,8 @@ type shares struct {
 	reported bool      // that it stays so
 
 	handedOver map[string]bool // the names of the last hand-over
-	refusal    growingPause    // begins when one of them is taken back
+	handedAt   time.Time
+	refusal    growingPause // begins when one of them is taken back
 }
 
 // hasShare reports whether this process is counted, and knows among how many.
@@ -164,7 +165,7 @@ func (b *balancer) handOver() {
 		}
 	}
 	slices.SortFunc(all, func(v, w *worker) int { return cmp.Or(rank[v]-rank[w], v.number-w.number) })
-	b.shares.handedOver = make(map[string]bool)
+	b.shares.handedOver, b.shares.handedAt = make(map[string]bool), time.Now()
 	for _, w := range all[b.share():] {
 		b.shares.handedOver[w.name] = true
 		w.stop()
@@ -175,7 +176,8 @@ func (b *balancer) handOver() {
 // be dead, or have another list.
 func (b *balancer) noteLeftOver(ctx context.Context, name string) {
 	b.workers.byName[name].leftOver = true
-	if s := &b.shares; s.handedOver != nil && !s.refusal.lasts() {
+	// Just after a hand-over, the name was seen free before that, and has not stayed so.
+	if s := &b.shares; s.handedOver != nil && time.Since(s.handedAt) >= takeFreeAfter && !s.refusal.lasts() {
 		s.refusal.start(minHandOverPause, maxHandOverPause)
 		if s.handedOver[name] {
 			b.log.WarnContext(ctx, "leader: no other process took a name, so it runs here again", "name", name)

@@ -63,6 +63,20 @@ func TestSpread_StaggeredStart_MovesNothing(t *testing.T) {
 	})
 }
 
+// Names are handed over just when those that were seen free after the leave are due.
+func TestSpread_JoinSoonAfterLeave_SharesBecomeEven(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.start(3, shards(12))
+		for d := time.Duration(0); d < 2*time.Second; d += 25 * time.Millisecond {
+			g.leave(g.members[0])
+			time.Sleep(d)
+			g.join(shards(12))
+			g.expectEven("a replacement", evenWithin, 12, -1)
+		}
+	})
+}
+
 func TestSpread_Outage_MovesNothing(t *testing.T) {
 	for _, d := range []time.Duration{12 * time.Second, 25 * time.Second, 31 * time.Second, 2 * time.Minute} {
 		t.Run(d.String(), func(t *testing.T) {
