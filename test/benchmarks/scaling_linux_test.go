@@ -51,7 +51,7 @@ func TestScaling(t *testing.T) {
 			expect.OK(t, err)
 			t.Cleanup(func() { _ = l.Close() })
 			if *update {
-				_, err := l.Acquire(t.Context(), "kept") // see keepInUse
+				_, err := l.Acquire(expect.Context(t), "kept") // see keepInUse
 				expect.OK(t, err)
 				age()
 			}
