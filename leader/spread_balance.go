@@ -226,7 +226,12 @@ func (b *balancer) signal(ctx context.Context) error {
 	b.hung = hung
 	asks := b.asks(ctx)
 	pauses := b.admission.isPaused() || asks && now.Before(b.admission.firstShareUntil)
-	return worse(m.hold(ctx, &m.paused, pauses), m.hold(ctx, &m.wanted, asks), m.hold(ctx, &m.freed, now.Before(b.announceUntil)))
+	asked := m.wanted.isHeld()
+	err := worse(m.hold(ctx, &m.paused, pauses), m.hold(ctx, &m.wanted, asks), m.hold(ctx, &m.freed, now.Before(b.announceUntil)))
+	if m.wanted.isHeld() && !asked { // the others now hand names over
+		b.search.restart(settleTime)
+	}
+	return err
 }
 
 // announce makes the others search for names that become free within d.
@@ -245,10 +250,10 @@ func (b *balancer) noteEnd(ctx context.Context, w *worker) {
 	case w.gaveUp:
 		b.log.WarnContext(ctx, "leader: work keeps failing, offering its name to other processes", "name", w.name)
 		b.failed.add(w.name)
-		b.noteFree(w.name, takeFreeAfter)
+		b.noteFree(w.name, false)
 		b.announce(0)
 	case w.stopped:
-		b.noteFree(w.name, takeBackAfter)
+		b.noteFree(w.name, true)
 		if time.Since(b.groupChanged) > settleTime {
 			b.announce(0)
 		}
@@ -266,7 +271,7 @@ func (b *balancer) setNames(ctx context.Context, names nameList) {
 	b.names, b.listChanged = names, time.Now()
 	for _, name := range names {
 		if !before.has(name) && b.workers.byName[name] == nil && b.count.n > 0 {
-			b.noteFree(name, takeFreeAfter)
+			b.noteFree(name, false)
 		}
 	}
 	for name, w := range b.workers.byName {

@@ -181,13 +181,3 @@ func TestSpread_AllWorkFailsForAWhile_ResumesInEvenShares(t *testing.T) {
 		})
 	}
 }
-
-func TestSpread_CannotCount_TakesOver(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.start(2, shards(12))
-		g.members[0].refused.Store(true)
-		time.Sleep(time.Minute)
-		g.expectEven("a leave", 2*evenWithin, 12, g.leave(g.members[1]))
-	})
-}

@@ -108,3 +108,36 @@ func TestNamesFrom_InRun_IsRefused(t *testing.T) {
 		t.Errorf("got %v, want ErrInvalid", err)
 	}
 }
+
+func TestSpread_RolloutChangesList_EveryNameHasLeader(t *testing.T) {
+	for name, next := range map[string][]string{"longer": shards(16), "shorter": shards(8), "shifted": shards(18)[6:], "disjoint": shards(24)[12:]} {
+		t.Run(name, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
+				g := newGroup(t)
+				g.start(4, shards(12))
+				for i := range 4 {
+					g.join(next)
+					g.expectShortGaps(append(shards(12), next...), time.Minute)
+					g.leave(g.members[0])
+					if i < 3 {
+						g.expectShortGaps(append(shards(12), next...), 2*evenWithin)
+					}
+				}
+				g.expectEven("the rollout", evenWithin, len(next), -1)
+			})
+		})
+	}
+}
+
+func TestSpread_RolloutChangesList_NewProcessTakesOver(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.start(4, shards(200))
+		for range 3 {
+			g.join(shards(201))
+			time.Sleep(time.Minute)
+			g.leave(g.members[0])
+			g.expectEven("a replacement", evenWithin, 201, -1)
+		}
+	})
+}

@@ -25,7 +25,7 @@ type shares struct {
 
 	handedOver map[string]bool // the names of the last hand-over
 	handedAt   time.Time
-	refusal    growingPause // begins when one of them is taken back
+	refusal    growingPause // begins when a name stays free after it
 }
 
 // hasShare reports whether this process is counted, and knows among how many.
@@ -202,9 +202,6 @@ func (b *balancer) asks(ctx context.Context) bool {
 		}
 	}
 	asked := time.Since(s.askAt)
-	if asked >= 0 && !b.members.wanted.isHeld() {
-		b.search.restart(settleTime)
-	}
 	if asked > reportShortAfter && !s.reported {
 		s.reported = true
 		b.log.WarnContext(ctx, "leader: fewer names than this process's share are free: another group, an older version or a dead process may hold them",

@@ -31,17 +31,18 @@ type freeNames struct {
 	retryAt time.Time            // after an error
 }
 
-// noteFree takes name after the given time, or a longer one if another process is the better place.
-func (b *balancer) noteFree(name string, after time.Duration) {
+// noteFree sets when to take name whatever the share: later, if another process is the better place.
+func (b *balancer) noteFree(name string, handedOver bool) {
 	if _, known := b.free.due[name]; known {
 		return
 	}
-	failedMargin := min(b.passInterval()-maxPassPause, longestPause)
+	after, failedMargin := takeFreeAfter, min(b.passInterval()-maxPassPause, longestPause)
 	switch {
 	case b.failed.avoids(name):
 		after = takeFailedAfter + failedMargin
 		b.search.prolong(after) // another process may take it and give it up meanwhile
-	case after == takeBackAfter:
+	case handedOver:
+		after = takeBackAfter
 	case b.failsEverything():
 		after = takeOnFailingHostAfter + failedMargin
 	case !b.hasShare():
@@ -180,7 +181,7 @@ func (b *balancer) try(ctx context.Context, names []string, limit int) (taken []
 		case err == nil && !b.search.isFast(): // its holder may have died, and still be counted
 			b.search.repeatAt = cmp.Or(b.search.repeatAt, time.Now().Add(b.members.ttl/3))
 		case err == nil:
-			b.noteFree(name, takeFreeAfter)
+			b.noteFree(name, false)
 		case errors.Is(err, lock.ErrHeld):
 			delete(b.free.due, name)
 		default:

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,12 +13,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/harness/child"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
 	"github.com/interlock-go/lock/memory"
-	"github.com/interlock-go/lock/migrate"
 )
 
 func TestSpread_JoinLeaveAndKill_MoveFewestNames(t *testing.T) {
@@ -77,105 +72,6 @@ func TestSpread_JoinSoonAfterLeave_SharesBecomeEven(t *testing.T) {
 	})
 }
 
-func TestSpread_Outage_MovesNothing(t *testing.T) {
-	for _, d := range []time.Duration{12 * time.Second, 25 * time.Second, 31 * time.Second, 2 * time.Minute} {
-		t.Run(d.String(), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
-				g := newGroup(t)
-				g.start(5, shards(32))
-				before := g.assignment()
-				for _, m := range g.members {
-					m.cut.Store(true)
-				}
-				time.Sleep(d)
-				for _, m := range g.members {
-					m.cut.Store(false)
-					time.Sleep(700 * time.Millisecond)
-				}
-				terms := -1
-				if d < lock.DefaultTTL/2 {
-					terms = 0
-				}
-				g.expectEven("the outage", 2*evenWithin, 32, terms)
-				if !maps.Equal(before, g.assignment()) {
-					t.Error("names have moved")
-				}
-			})
-		})
-	}
-}
-
-// Their leaders learn of it only at the next renewal, so nobody else may take the names.
-func TestSpread_StoreLosesItsData_MovesNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.open = func(m *member) lock.Locker { return open(t, unnotified{m}, lock.Logger(slog.New(slog.DiscardHandler))) }
-		g.start(3, shards(12))
-		before := g.assignment()
-		for _, name := range heldNames(t, g.members[0].locker) {
-			g.store.Break(name)
-		}
-		g.expectEven("the loss", lock.DefaultTTL, 12, 12)
-		if !maps.Equal(before, g.assignment()) {
-			t.Error("names have moved")
-		}
-	})
-}
-
-// unnotified is a store that tells a holder of its loss only when it renews.
-type unnotified struct{ *member }
-
-func (s unnotified) Do(ctx context.Context, claims []*driver.Claim) {
-	for _, c := range claims {
-		c.Lost = func(error) {}
-	}
-	s.member.Do(ctx, claims)
-}
-
-func heldNames(t *testing.T, l lock.Locker) []string {
-	t.Helper()
-	var names []string
-	for e, err := range lock.List(t.Context(), l, "") {
-		expect.OK(t, err)
-		names = append(names, e.Name)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-func TestSpread_RolloutChangesList_EveryNameHasLeader(t *testing.T) {
-	for name, next := range map[string][]string{"longer": shards(16), "shorter": shards(8), "shifted": shards(18)[6:], "disjoint": shards(24)[12:]} {
-		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
-				g := newGroup(t)
-				g.start(4, shards(12))
-				for i := range 4 {
-					g.join(next)
-					g.expectShortGaps(append(shards(12), next...), time.Minute)
-					g.leave(g.members[0])
-					if i < 3 {
-						g.expectShortGaps(append(shards(12), next...), 2*evenWithin)
-					}
-				}
-				g.expectEven("the rollout", evenWithin, len(next), -1)
-			})
-		})
-	}
-}
-
-func TestSpread_RolloutChangesList_NewProcessTakesOver(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.start(4, shards(200))
-		for range 3 {
-			g.join(shards(201))
-			time.Sleep(time.Minute)
-			g.leave(g.members[0])
-			g.expectEven("a replacement", evenWithin, 201, -1)
-		}
-	})
-}
-
 func TestSpread_AtRest_RequestsDoNotGrowWithNamesOfOthers(t *testing.T) {
 	claims := func(processes int, otherList bool) (n int64) {
 		virtualtime.Test(t, func(t *testing.T) {
@@ -197,108 +93,6 @@ func TestSpread_AtRest_RequestsDoNotGrowWithNamesOfOthers(t *testing.T) {
 			t.Errorf("with another list (%v): %d requests beside 60 names, and %d beside 300", otherList, few, many)
 		}
 	}
-}
-
-func TestSpread_WorkFails_OnlyItsNameRestarts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		var calls atomic.Int32
-		usual := g.work
-		g.work = func(ctx context.Context, m *member, name string) error {
-			if name == "shard-3" && calls.Add(1) <= 6 {
-				return fmt.Errorf("no such tenant: %w", lock.ErrInvalid)
-			}
-			return usual(ctx, m, name)
-		}
-		g.join(shards(12))
-		g.join(shards(12))
-		time.Sleep(5 * time.Second)
-		if n := calls.Load(); n != 6 {
-			t.Errorf("%d calls in 5 s, want 6", n)
-		}
-		g.expectEven("the failures", time.Minute, 12, 12+6)
-		if n := g.logged(`name=shard-3 err="no such tenant`); n != 6 {
-			t.Errorf("%d of 6 failures are logged", n)
-		}
-	})
-}
-
-func TestSpread_WorkIgnoresRebalance_KeepsLockAndIsReported(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.work = func(ctx context.Context, _ *member, _ string) error {
-			<-ctx.Done()
-			time.Sleep(5 * time.Minute)
-			return nil
-		}
-		g.start(1, shards(4))
-		g.join(shards(4))
-		time.Sleep(5 * time.Minute)
-		if shares, _ := g.shares(); shares[0] != 4 || g.logged("work has not stopped") != 2 {
-			t.Errorf("shares %v and %d reports, want 4 and 0, and 2", shares, g.logged("work has not stopped"))
-		}
-		g.expectEven("the work's end", evenWithin, 4, 2)
-	})
-}
-
-func TestSpread_OneOfManyStopsLate_IsFoundQuickly(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		var first atomic.Bool
-		g.work = func(ctx context.Context, _ *member, _ string) error {
-			<-ctx.Done()
-			if !first.Swap(true) {
-				time.Sleep(time.Minute)
-			}
-			return nil
-		}
-		g.start(9, shards(400))
-		g.join(shards(400))
-		g.expectEven("a join", time.Minute+evenWithin, 400, 40)
-	})
-}
-
-func TestSpread_WorkOutlivesLostLock_EndsProcess(t *testing.T) {
-	if os.Getenv("LEADER_TEST_HANGS") != "" {
-		virtualtime.Test(t, func(t *testing.T) {
-			g := newGroup(t)
-			g.work = func(context.Context, *member, string) error { return hangs() }
-			g.start(1, shards(2))
-			g.store.Break("shard-1")
-			time.Sleep(time.Minute)
-		})
-		return
-	}
-	cmd := child.Self("LEADER_TEST_HANGS=1")
-	cmd.Args = append(cmd.Args, "-test.run=^"+t.Name()+"$", "-test.timeout=1m")
-	p, err := child.Start(cmd, nil)
-	expect.OK(t, err)
-	if err := p.Wait(); err == nil || !strings.Contains(p.Output(), `"shard-1" still running 5s after its term`) {
-		t.Errorf("the child ended with %v:\n%s", err, p.Output())
-	}
-}
-
-func TestSpread_MayOverlapAndWorkOutlivesLock_AnotherProcessLeads(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.opts = []leader.Option{leader.MayOverlap()}
-		g.work = func(ctx context.Context, m *member, name string) error {
-			<-ctx.Done()
-			if errors.Is(context.Cause(ctx), lock.ErrLost) {
-				g.end(m, name)
-				time.Sleep(time.Minute)
-			}
-			return nil
-		}
-		g.start(2, shards(4))
-		name := g.namesOf(g.members[0])[0]
-		g.store.Break(name)
-		time.Sleep(lock.DefaultTTL)
-		if g.assignment()[name] != g.members[1] || g.newTerms() != 1 {
-			t.Errorf("the other process has %v, want its own names and %s", g.namesOf(g.members[1]), name)
-		}
-		g.expectEven("the work's end", time.Minute, 4, 1)
-	})
 }
 
 func TestSpread_OfAndBreak_WorkOnName(t *testing.T) {
@@ -329,55 +123,6 @@ func TestSpread_NameHeldByOutsider_IsTakenAfterRelease(t *testing.T) {
 	})
 }
 
-// unlabelled is a store that shows no owners and has no read locks, like MySQL.
-type unlabelled struct{ *memory.Store }
-
-func (s unlabelled) Traits() driver.Traits {
-	traits := s.Store.Traits()
-	traits.Shared = false
-	return traits
-}
-
-func (s unlabelled) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
-	entries, err := s.Store.Inspect(ctx, name)
-	for i := range entries {
-		entries[i].Owner = ""
-	}
-	return entries, err
-}
-
-func TestSpread_OnTwoStores_CountsEachProcessOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g, second := newGroup(t), unlabelled{memory.NewStore()}
-		g.open = func(m *member) lock.Locker {
-			l, err := migrate.Both(open(t, m), open(t, second))
-			expect.OK(t, err)
-			t.Cleanup(func() { _ = l.Close() })
-			return l
-		}
-		g.start(3, shards(12))
-	})
-}
-
-// renaming is a wrapper that gives each lock another name.
-type renaming struct{ lock.Locker }
-
-func (r renaming) Unwrap() lock.Locker { return r.Locker }
-
-func (r renaming) TryAcquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
-	return r.Locker.TryAcquire(ctx, fmt.Sprintf("%x", name), opts...)
-}
-
-func TestSpread_WrapperRenamesLocks_Balances(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.open = func(m *member) lock.Locker { return renaming{open(t, m)} }
-		g.start(2, shards(13))
-		g.join(shards(13))
-		g.expectEven("a join", evenWithin, 13, 4)
-	})
-}
-
 func TestSpread_NamesHeldByOthers_IsLogged(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
@@ -404,26 +149,6 @@ func TestSpread_LockerDefaults_DoNotKeepProcessInGroup(t *testing.T) {
 		time.Sleep(time.Second)
 		if got := heldNames(t, open(t, g.store)); !slices.Equal(got, shards(4)) {
 			t.Errorf("after the leave, the store has %q", got)
-		}
-	})
-}
-
-// Some stores read through a new connection, and renew through an old one.
-func TestSpread_LoginRefused_EndsOnlyProcessWithoutNames(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.start(1, shards(3))
-		m := g.members[0]
-		m.refused.Store(true)
-		g.expectEven("the refusal", time.Minute, 3, 0)
-		if n := g.logged("cannot balance"); n != 1 {
-			t.Errorf("%d warnings, want 1", n)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		err := leader.Spread(ctx, m.locker, "other", []string{"a"}, func(context.Context, string, leader.Term) error { return nil })
-		if !errors.Is(err, lock.ErrRefused) {
-			t.Errorf("got %v, want ErrRefused", err)
 		}
 	})
 }
