@@ -71,7 +71,7 @@ func mutants() []mutant {
 		{name: "periods-stop", want: "no period succeeded", record: readAs(PeriodicJob, 0, lock.ErrUnavailable)},
 		{name: "follower-stale", want: "does not know the new leader", inspect: showOwner("holder")},
 		{name: "follower-sees-none", want: "saw no leader", inspect: hideLeader},
-		{name: "shard-moves", want: "leader.Spread gave up", inspect: showMembers(3)},
+		{name: "shard-moves", want: "leader.Spread gave up", inspect: showMembers(3), do: askForShards},
 		{name: "shards-uneven", want: "not spread evenly", inspect: showMembers(2)},
 		{
 			name: "shard-led-twice", want: `two holders: "` + ShardPrefix, inspect: showMembers(1),
@@ -134,6 +134,14 @@ func showMembers(n int) func([]driver.Entry) []driver.Entry {
 		}
 		return all
 	}
+}
+
+// askForShards does what a member below its share would.
+func askForShards(c *Cell) {
+	h, err := c.instance("rival").fenced.TryAcquire(c.running, SpreadGroup+"/members/_wanted", lock.Shared())
+	c.Must(err)
+	time.Sleep(lock.DefaultTTL / 3)
+	c.Must(h.Release(c.running))
 }
 
 func firstTime(f func()) func(*driver.Claim) {
