@@ -16,7 +16,7 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-var measureUptime = flag.Bool("uptime", false, "run TestSpreadUptime, which takes ten minutes")
+var measureUptime = flag.Bool("uptime", false, "run TestSpreadUptime, which takes 20 minutes")
 
 const uptimeWindow = 10 * time.Minute
 
@@ -26,6 +26,17 @@ func TestSpreadUptime(t *testing.T) {
 	if !*measureUptime {
 		t.Skip("it needs -uptime")
 	}
+	// Each store has 24 processes, and all five together overload two processors.
+	for _, together := range [][]string{{"etcd", "zookeeper"}, {"redis", "redlock", "postgres"}} {
+		var running sync.WaitGroup // not t.Parallel, whose limit would make them take turns
+		for _, store := range together {
+			running.Go(func() { t.Run(store, func(t *testing.T) { testUptime(t, store) }) })
+		}
+		running.Wait()
+	}
+}
+
+func testUptime(t *testing.T, store string) {
 	oneSecond := backoff.Exponential{Min: time.Second, Max: time.Second}
 	kubernetes := backoff.Exponential{Min: 10 * time.Second, Max: 5 * time.Minute}
 	columns := []struct {
@@ -40,29 +51,27 @@ func TestSpreadUptime(t *testing.T) {
 		{"bad_host", 60, (*spreadGroup).badHost},
 		{"growing_list", 300, (*spreadGroup).growList},
 	}
-	var running sync.WaitGroup // not t.Parallel, whose limit would make them take turns
+	var running sync.WaitGroup
 	defer running.Wait()
-	for _, store := range []string{"redis", "redlock", "etcd", "zookeeper", "postgres"} {
-		d := deploy(t, stores[store], catalog.Options{})
-		url := d.FencedURL
-		if store == "redlock" {
-			url = catalog.WithQuery(url, "quarantine=off")
-		}
-		for i, c := range columns {
-			running.Go(func() {
-				t.Run(store+"/"+c.name, func(t *testing.T) {
-					g := &spreadGroup{store: d, url: url}
-					for n := range c.names {
-						g.names = append(g.names, fmt.Sprint(c.name, "-", n))
-					}
-					g.openJournal(t)
-					g.after("the start", func() { g.add(); g.add(); g.add() })
-					cell := c.play(g)
-					t.Log(cell)
-					publish(t, "uptime", []string{store}, 1+i, cell)
-				})
+	d := deploy(t, stores[store], catalog.Options{})
+	url := d.FencedURL
+	if store == "redlock" {
+		url = catalog.WithQuery(url, "quarantine=off")
+	}
+	for i, c := range columns {
+		running.Go(func() {
+			t.Run(c.name, func(t *testing.T) {
+				g := &spreadGroup{store: d, url: url}
+				for n := range c.names {
+					g.names = append(g.names, fmt.Sprint(c.name, "-", n))
+				}
+				g.openJournal(t)
+				g.after("the start", func() { g.add(); g.add(); g.add() })
+				cell := c.play(g)
+				t.Log(cell)
+				publish(t, "uptime", []string{store}, 1+i, cell)
 			})
-		}
+		})
 	}
 }
 
@@ -113,13 +122,22 @@ func (g *spreadGroup) growList() string {
 
 func (g *spreadGroup) expectUptime(began time.Time) string {
 	g.await("the journal to be judged", func() bool { return true })
-	worked, err := workTime(readFile(g.t, string(g.journal)), began, began.Add(uptimeWindow))
-	must(g.t, err)
-	percent := 100 * worked.Seconds() / uptimeWindow.Seconds() / float64(len(g.names))
-	if percent < 95 {
-		g.t.Errorf("names ran for %.1f %% of the time, want 95 %%", percent)
+	journal := readFile(g.t, string(g.journal))
+	percent := func(from time.Time, d time.Duration) float64 {
+		worked, err := workTime(journal, from, from.Add(d))
+		must(g.t, err)
+		return 100 * worked.Seconds() / d.Seconds() / float64(len(g.names))
 	}
-	return fmt.Sprintf("%.1f %%", percent)
+	var minutes []float64
+	for d := time.Duration(0); d < uptimeWindow; d += time.Minute {
+		minutes = append(minutes, percent(began.Add(d), time.Minute))
+	}
+	g.t.Logf("percent in each minute: %.0f", minutes)
+	total := percent(began, uptimeWindow)
+	if total < 95 {
+		g.t.Errorf("names ran for %.1f %% of the time, want 95 %%", total)
+	}
+	return fmt.Sprintf("%.1f %%", total)
 }
 
 // workTime adds up the parts of a journal's terms that lie between from and to. A term ends when its

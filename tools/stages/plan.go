@@ -48,7 +48,7 @@ const (
 	moves = "^TestMove_"
 	// spread takes minutes, and runs alone.
 	spread = "^TestSpread$"
-	// spreadUptime takes ten minutes, and starts thousands of processes.
+	// spreadUptime takes 20 minutes, and starts thousands of processes.
 	spreadUptime = "^TestSpreadUptime$"
 	// Each of these starts every store. Together they overload two processors.
 	scenarios = "^TestScenarios$"
@@ -135,7 +135,7 @@ var plan = []stage{
 	{"moves", fullTier(), []step{suite("acceptance", moves, "")}},
 	{"spread", fullTier(), []step{suite("acceptance", spread, "")}},
 	{"spread-uptime", fullTier(), []step{
-		{script: command("scripts/acceptance", "-race=false", "-run="+spreadUptime, "-uptime"), in: "test/acceptance", run: spreadUptime},
+		{script: command("scripts/acceptance", "-race=false", "-timeout=45m", "-run="+spreadUptime, "-uptime"), in: "test/acceptance", run: spreadUptime},
 	}},
 	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
 	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups)+"|"+conditionCells)}},
