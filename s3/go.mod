@@ -12,7 +12,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.97.3
 	// service/s3 requires this version.
 	github.com/aws/smithy-go v1.24.2
-	github.com/interlock-go/lock v0.0.0-20261231034344-a36f8ce5dd1f
+	github.com/interlock-go/lock v0.0.0-20261231061239-fa63cb319ccc
 )
 
 require (
