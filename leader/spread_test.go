@@ -58,6 +58,19 @@ func TestSpread_StaggeredStart_MovesNothing(t *testing.T) {
 	})
 }
 
+// The first process begins its work before the last has started.
+func TestSpread_SlowStart_NamesWaitForProcessesThatStillCount(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		for range 5 {
+			time.Sleep(1400 * time.Millisecond)
+			g.join(shards(60))
+		}
+		// The first two take a third and a quarter, and keep a fifth.
+		g.expectEven("the start", evenWithin, 60, 60+8+3)
+	})
+}
+
 // Names are handed over just when those that were seen free after the leave are due.
 func TestSpread_JoinSoonAfterLeave_SharesBecomeEven(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
