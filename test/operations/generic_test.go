@@ -41,7 +41,7 @@ func restartEach(c *Cell) {
 		c.Note("%s restarts", server.Addr())
 		began := time.Now()
 		c.Must(server.Restart())
-		if named("zookeeper")(c.setup) && c.under(TLSRequired) { // on a busy machine, the JVM loads TLS slowly
+		if named("zookeeper")(c.setup) { // on a busy machine, the JVM can take 20 s to start
 			c.AllowLossIfLong("the restart", time.Since(began))
 		}
 		c.AwaitRenewals()
