@@ -86,13 +86,12 @@ func (a *admission) isNew(seen time.Time) bool {
 func (a *admission) isPaused() bool { return time.Now().Before(a.pausedUntil) }
 
 // noteDepartures pauses admission if a new process has died. The freed lock must have been read
-// after the active one.
+// after the active one. A read that comes too late takes a shutdown for a death, which costs only balance.
 func (b *balancer) noteDepartures(ctx context.Context, active, all change) {
 	a, m := &b.admission, b.members
 	a.firstShareUntil = time.Time{}
 	// The IDs all change when a pair of stores is counted on its other one.
-	died := m.active.isHeld() && active.stayed > 0 && !b.count.isRecovering() &&
-		m.freed.others() == 0 && m.freed.readAt.Sub(active.since) < leaveNotice
+	died := m.active.isHeld() && active.stayed > 0 && !b.count.isRecovering() && m.freed.others() == 0
 	for _, seen := range all.left {
 		if a.isPaused() && a.isNew(seen) { // the crash loop goes on among those that wait
 			a.pause(seen)

@@ -136,8 +136,12 @@ func (b *balancer) step(ctx context.Context) (time.Time, error) {
 // recount reads the state of the group, and restarts the search if names may have become free.
 func (b *balancer) recount(ctx context.Context) error {
 	m := b.members
+	lost := m.all.isLost() || m.active.isLost()
 	if err := m.join(ctx); err != nil {
 		return err
+	}
+	if lost { // if the store has lost its data, the others soon find this process's names free
+		b.workers.confirm(ctx)
 	}
 	if err := b.updateActive(ctx); err != nil {
 		return err

@@ -48,21 +48,24 @@ func TestSpread_Outage_MovesNothing(t *testing.T) {
 	}
 }
 
-// Their leaders learn of it only at the next renewal, so nobody else may take the names.
+// The next renewal would tell the leaders too late, since others take names that stay free.
 func TestSpread_StoreLosesItsData_MovesNothing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		g := newGroup(t)
-		g.open = func(m *member) lock.Locker { return open(t, unnotified{m}, lock.Logger(slog.New(slog.DiscardHandler))) }
-		g.start(3, shards(12))
-		before := g.assignment()
-		for _, name := range heldNames(t, g.members[0].locker) {
-			g.store.Break(name)
-		}
-		g.expectEven("the loss", lock.DefaultTTL, 12, 12)
-		if !maps.Equal(before, g.assignment()) {
-			t.Error("names have moved")
-		}
-	})
+	for after := 2 * time.Second; after < lock.DefaultTTL; after += 1300 * time.Millisecond {
+		virtualtime.Test(t, func(t *testing.T) {
+			g := newGroup(t)
+			g.open = func(m *member) lock.Locker { return open(t, unnotified{m}, lock.Logger(slog.New(slog.DiscardHandler))) }
+			g.start(3, shards(12))
+			time.Sleep(after)
+			before := g.assignment()
+			for _, name := range heldNames(t, g.members[0].locker) {
+				g.store.Break(name)
+			}
+			g.expectEven("the loss", lock.DefaultTTL, 12, 12)
+			if !maps.Equal(before, g.assignment()) {
+				t.Error("names have moved")
+			}
+		})
+	}
 }
 
 // unnotified is a store that tells a holder of its loss only when it renews.
@@ -202,4 +205,29 @@ func TestSpread_StoreRefusesSomeLocks_RetriesWithPauses(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowReads is a store that is overloaded or far away.
+type slowReads struct{ *member }
+
+func (s slowReads) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	time.Sleep(600 * time.Millisecond)
+	return s.member.Inspect(ctx, name)
+}
+
+func TestSpread_SlowStore_DeathOfNewProcessPausesHandOvers(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.open = func(m *member) lock.Locker {
+			return open(t, slowReads{m}, lock.Logger(slog.New(slog.NewTextHandler(g, nil))))
+		}
+		for range 3 {
+			g.join(shards(12))
+			g.expectEven("a join", time.Minute, 12, -1)
+		}
+		g.expectEven("a kill", time.Minute, 12, g.kill(g.members[2]))
+		if n := g.logged("pausing hand-overs"); n != 2 {
+			t.Errorf("%d of 2 processes pause hand-overs", n)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,9 +23,10 @@ type workers struct {
 	work workFunc
 	log  *slog.Logger
 
-	byName  map[string]*worker
-	started int
-	ended   chan *worker
+	byName     map[string]*worker
+	started    int
+	ended      chan *worker
+	confirming sync.WaitGroup
 }
 
 // worker leads one name, term after term, until it is stopped, gives up or does not get the lock again.
@@ -38,6 +40,7 @@ type worker struct {
 	stopped  bool // the name is to move, or has left the list
 	leftOver bool // no other process wanted the name
 
+	handle    atomic.Pointer[lock.Handle] // of the latest term
 	health    health
 	mayGiveUp atomic.Bool
 	hung      atomic.Bool // with MayOverlap: the work has long outlived its lock
@@ -100,6 +103,7 @@ func (ws *workers) start(ctx context.Context, w *worker, h *lock.Handle) {
 func (ws *workers) lead(ctx context.Context, w *worker, h *lock.Handle) {
 	pause := backoff.Exponential{Min: shortestPause, Max: longestPause}
 	for {
+		w.handle.Store(h)
 		err := optional.Hold(ctx, h, func(term context.Context, h *lock.Handle) error {
 			began := time.Now()
 			w.health.begin()
@@ -158,6 +162,13 @@ func (ws *workers) call(ctx context.Context, w *worker, h *lock.Handle) (err err
 	return err
 }
 
+// confirm renews the locks of all workers in the background, so that work ends now if its lock is lost.
+func (ws *workers) confirm(ctx context.Context) {
+	for _, w := range ws.byName {
+		ws.confirming.Go(func() { _ = w.handle.Load().Confirm(ctx) })
+	}
+}
+
 // running returns the workers that were not stopped and do not hang.
 func (ws *workers) running() []*worker {
 	var all []*worker
@@ -184,4 +195,5 @@ func (ws *workers) wait() {
 	for len(ws.byName) > 0 {
 		delete(ws.byName, (<-ws.ended).name)
 	}
+	ws.confirming.Wait()
 }
