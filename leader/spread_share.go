@@ -114,7 +114,7 @@ func (b *balancer) extraTries(remainder int, asked bool) int {
 	switch {
 	case above && asked:
 		return remainder
-	case since < pollInterval/2:
+	case !b.shares.extraTried.Before(b.members.active.readAt): // a peer with a newer count may have released one
 		return 0
 	case above:
 	case b.count.isRecovering():
