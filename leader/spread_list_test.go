@@ -68,7 +68,8 @@ func TestNamesFrom_ListsDiffer_EveryNameRuns(t *testing.T) {
 		time.Sleep(time.Minute)
 		g.members[0].lists <- nil
 		time.Sleep(3 * evenWithin)
-		if shares, sum := g.shares(); sum != 71 || shares[0] > 0 {
+		g.expectShortGaps(shards(71), 2*evenWithin)
+		if shares, _ := g.shares(); shares[0] > 0 {
 			t.Errorf("beside an empty list, the shares of 71 names are %v", shares)
 		}
 		g.send(shards(100), time.Minute)
@@ -138,6 +139,25 @@ func TestSpread_RolloutChangesList_NewProcessTakesOver(t *testing.T) {
 			time.Sleep(time.Minute)
 			g.leave(g.members[0])
 			g.expectEven("a replacement", evenWithin, 201, -1)
+		}
+	})
+}
+
+// The shorter list causes a second hand-over before the names of the first are taken back.
+func TestSpread_AskerListsOtherNames_HandOversDoNotRepeat(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g, others := newGroup(t), []string{"a", "b"}
+		_, err := lock.TryAll(t.Context(), open(t, g.store), others)
+		expect.OK(t, err)
+		g.start(1, shards(12))
+		g.join(others)
+		time.Sleep(3900 * time.Millisecond)
+		kept := g.namesOf(g.members[0])
+		handedOver := slices.DeleteFunc(shards(12), func(name string) bool { return slices.Contains(kept, name) })
+		g.members[0].lists <- slices.Concat(kept, handedOver[2:])
+		time.Sleep(50 * time.Second)
+		if n := g.newTerms(); n != 4+1 {
+			t.Errorf("%d restarts, want one for each name that was handed over", n)
 		}
 	})
 }

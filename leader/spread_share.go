@@ -23,9 +23,9 @@ type shares struct {
 	askAt    time.Time // zero unless this process is below its share
 	reported bool      // that it stays so
 
-	handedOver map[string]bool // the names of the last hand-over
-	handedAt   time.Time
-	refusal    growingPause // begins when a name stays free after it
+	handedOver map[string]bool // since a process last began to ask
+	handedAt   time.Time       // the first of them
+	refusal    growingPause    // begins when a name stays free after that
 }
 
 // hasShare reports whether this process is counted, and knows among how many.
@@ -111,10 +111,11 @@ func (b *balancer) extraTries(remainder int, asked bool) int {
 		return 0
 	}
 	above, since := b.healthy() > b.share(), time.Since(b.shares.extraTried)
+	unchanged := time.Since(later(b.groupChanged, b.listChanged))
 	switch {
 	case above && asked:
 		return remainder
-	case !b.shares.extraTried.Before(b.members.active.readAt): // a peer with a newer count may have released one
+	case since < pollInterval/2:
 		return 0
 	case above:
 	case b.count.isRecovering():
@@ -124,9 +125,11 @@ func (b *balancer) extraTries(remainder int, asked bool) int {
 		return 0
 	case time.Since(b.count.grew) < pollInterval+recountInterval || time.Since(b.shares.shrank) < settleTime:
 		return 0
+	case unchanged > settleTime && !b.shares.extraTried.Before(b.members.active.readAt):
+		return 0 // a peer with a newer count may have released one
 	}
 	switch {
-	case time.Since(later(b.groupChanged, b.listChanged)) < b.searchTime() || b.search.isRecent():
+	case unchanged < b.searchTime() || b.search.isRecent():
 		return remainder
 	case since >= idleInterval:
 		return 1
@@ -143,6 +146,7 @@ func (b *balancer) isAsked(ctx context.Context) (bool, error) {
 	}
 	askers, err := m.read(ctx, &m.wanted)
 	if askers.joined > 0 {
+		b.shares.handedOver = nil
 		b.shares.refusal.end()
 	}
 	return err == nil && m.wanted.others() > 0 && !b.shares.refusal.lasts(), err
@@ -165,7 +169,9 @@ func (b *balancer) handOver() {
 		}
 	}
 	slices.SortFunc(all, func(v, w *worker) int { return cmp.Or(rank[v]-rank[w], v.number-w.number) })
-	b.shares.handedOver, b.shares.handedAt = make(map[string]bool), time.Now()
+	if b.shares.handedOver == nil {
+		b.shares.handedOver, b.shares.handedAt = make(map[string]bool), time.Now()
+	}
 	for _, w := range all[b.share():] {
 		b.shares.handedOver[w.name] = true
 		w.stop()
@@ -176,7 +182,7 @@ func (b *balancer) handOver() {
 // be dead, or have another list.
 func (b *balancer) noteLeftOver(ctx context.Context, name string) {
 	b.workers.byName[name].leftOver = true
-	// Just after a hand-over, the name was seen free before that, and has not stayed so.
+	// Just after the first hand-over, the name was seen free before that, and has not stayed so.
 	if s := &b.shares; s.handedOver != nil && time.Since(s.handedAt) >= takeFreeAfter && !s.refusal.lasts() {
 		s.refusal.start(minHandOverPause, maxHandOverPause)
 		if s.handedOver[name] {

@@ -47,8 +47,8 @@ func (b *balancer) noteFree(name string, handedOver bool) {
 		after = takeOnFailingHostAfter + failedMargin
 	case !b.hasShare():
 		after = takeUncountedAfter
-	case !b.admission.joinedOthers && time.Since(b.count.first) < startDelay:
-		after = maxDelay // those that started just after this process are still counting
+	case b.count.first.Sub(b.admission.started) >= maxDelay && time.Since(b.count.first) < startDelay:
+		after = maxDelay // processes keep starting, and the later ones are still counting
 	}
 	b.free.due[name] = time.Now().Add(after + time.Duration(len(b.names))*searchTimePerName)
 }
