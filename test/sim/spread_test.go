@@ -148,10 +148,11 @@ func (g *spreadGroup) joinRound() {
 	g.expectMoves("a join", evenWithin, before, len(g.list)/len(g.live))
 }
 
-func (g *spreadGroup) leaveRound() { g.endRound("a leave", evenWithin, g.leave) }
+func (g *spreadGroup) leaveRound() { g.endRound("a leave", evenWithin, 1, g.leave) }
 
 func (g *spreadGroup) killRound() {
-	g.endRound("a kill", g.expiry()+evenWithin, g.kill)
+	// A name that expires while its process is still counted runs first, and moves again for balance.
+	g.endRound("a kill", g.expiry()+evenWithin, 2, g.kill)
 	g.expectRecovery("a kill", 0)
 }
 
@@ -179,12 +180,12 @@ func (g *spreadGroup) listRound() {
 	}
 }
 
-func (g *spreadGroup) endRound(event string, within time.Duration, end func(*process)) {
+func (g *spreadGroup) endRound(event string, within time.Duration, movesPerName int, end func(*process)) {
 	if len(g.live) == 1 {
 		g.joinRound()
 	}
 	p := oneOf(g.r, g.live...)
-	before, moves := g.terms.moved(), g.terms.share(p)
+	before, moves := g.terms.moved(), movesPerName*g.terms.share(p)
 	if !g.listsAgree() {
 		moves = anyMoves
 	}
@@ -214,7 +215,7 @@ func (g *spreadGroup) isolationRound() {
 		absent *process
 		back   time.Time
 	)
-	g.endRound("an isolation", g.expiry()+evenWithin, func(p *process) {
+	g.endRound("an isolation", g.expiry()+evenWithin, 2, func(p *process) {
 		d := g.expiry() + 2*evenWithin + g.tokenDelay() + g.upTo(g.ttl)
 		absent, back = p, time.Now().Add(d)
 		g.remove(p, "is isolated")
@@ -245,6 +246,9 @@ func (g *spreadGroup) outageRound() {
 		noticed = 3 * time.Second // by every process, although it counts only once a second
 	)
 	before, moves, outages := g.terms.moved(), 0, 1+g.r.IntN(2)
+	if outages > 1 { // an extra lock from between them may expire late, and go to another process
+		moves = len(g.list) % len(g.live)
+	}
 	for range outages {
 		time.Sleep(g.upTo(evenWithin))
 		d, cutOff := g.upTo(2*g.expiry()), oneOf(g.r, g.refuse, g.partition)
