@@ -183,8 +183,8 @@ func (b *balancer) recount(ctx context.Context) error {
 	accepted := b.count.observe(max(1, seen), time.Now())
 	if accepted && (active.any() || before.interrupted || before.n != b.count.n) {
 		b.groupChanged = time.Now()
-		if before.interrupted {
-			b.search.restart(b.searchTime())
+		if before.interrupted { // a stalled store may only now have granted a dead process's request
+			b.search.restart(max(b.searchTime(), m.ttl+b.workers.stopWithin))
 		} else if b.missing() > 0 {
 			b.search.restart(settleTime)
 		}
