@@ -161,8 +161,8 @@ func (g *spreadGroup) expectSettled(event string, within time.Duration) {
 	g.note("%s", state)
 	if g.listsAgree() {
 		g.expectLeaders(state, 0)
-	} else { // a name may be offered to a process that does not list it
-		g.expectLeaders(state, evenWithin+g.tokenDelay())
+	} else { // a name may be offered to a process that does not list it, and again if that asks anew
+		g.expectLeaders(state, 2*evenWithin+g.tokenDelay())
 	}
 	if !g.isEven() {
 		g.w.broke(ruleEven, "", "%s", state)
