@@ -9,6 +9,11 @@ import (
 
 type renewalKey struct{}
 
+// WithRenewal returns a context for which [IsRenewal] is true.
+func WithRenewal(ctx context.Context) context.Context {
+	return context.WithValue(ctx, renewalKey{}, true)
+}
+
 // IsRenewal reports whether a call of a [Backend] serves renewals, which should not queue behind others.
 func IsRenewal(ctx context.Context) bool { return ctx.Value(renewalKey{}) != nil }
 

@@ -73,7 +73,7 @@ func (s *Store) Close() error {
 func (s *Store) Do(ctx context.Context, claims []*driver.Claim) {
 	size, parallel := s.config.Batch, s.config.Parallel
 	if areRenewals(claims) {
-		ctx, size = context.WithValue(ctx, renewalKey{}, true), s.config.RenewBatch
+		ctx, size = WithRenewal(ctx), s.config.RenewBatch
 	} else if s.config.ClockFloor {
 		parallel = len(claims) // so that new names wait for the same tick
 	}

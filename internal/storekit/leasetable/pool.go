@@ -57,7 +57,7 @@ func newPool(source Source) *pool {
 	p := &pool{Source: source, slots: make(chan struct{}, source.Size)}
 	p.life, p.cancel = context.WithCancel(context.Background())
 	if p.shared != nil {
-		p.borrower = &borrower{pool: p, reserve: make(chan *member, 1)}
+		p.borrower = &borrower{pool: p, reserve: make(chan *member, 1), renewals: make(chan *member)}
 		return p
 	}
 	p.own = connpool.New(connpool.Config[*member]{

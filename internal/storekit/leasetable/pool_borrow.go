@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
 // borrowWait limits how long a statement waits for the application's pool before it also accepts
@@ -20,8 +22,9 @@ type borrower struct {
 	failed  atomic.Pointer[time.Time] // the last attempt to borrow, if it failed
 	pending atomic.Pointer[time.Time] // since when attempts have had no outcome
 
-	mu      sync.Mutex // for sending on reserve
-	reserve chan *member
+	mu       sync.Mutex // for sending on reserve
+	reserve  chan *member
+	renewals chan *member // unbuffered: renewals that accept the reserve get it first
 }
 
 func (b *borrower) get(ctx context.Context) (*member, error) {
@@ -46,10 +49,15 @@ func (b *borrower) await(ctx context.Context) (*member, error) {
 	borrowCtx, pause, patience := b.plan(ctx, waiting)
 	mayBorrow, impatient := time.After(pause), time.After(patience)
 	attempts := make(chan attempt)
-	var reserve chan *member
+	var reserve, first chan *member
 	var err error
 	for err == nil || b.open.Load() > 0 {
+		if reserve != nil && lease.IsRenewal(ctx) {
+			first = b.renewals
+		}
 		select {
+		case m := <-first:
+			return m, nil
 		case <-mayBorrow:
 			go b.borrow(borrowCtx, attempts, waiting.Done())
 		case a := <-attempts:
@@ -120,8 +128,13 @@ func (b *borrower) isAlive(ctx context.Context, m *member) bool {
 	return true
 }
 
-// put makes a connection that works the reserve.
+// put makes a connection that works the reserve, unless a renewal waits for it.
 func (b *borrower) put(m *member) {
+	select {
+	case b.renewals <- m:
+		return
+	default:
+	}
 	b.mu.Lock()
 	spare := m
 	if b.pool.life.Err() == nil {

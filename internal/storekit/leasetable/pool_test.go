@@ -5,10 +5,13 @@ import (
 	"database/sql"
 	sqldriver "database/sql/driver"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
 
@@ -135,4 +138,41 @@ func TestExec_ResetOfTheApplicationsPoolCostsOneStatement(t *testing.T) {
 			t.Errorf("the next statement: %v", err)
 		}
 	})
+}
+
+func TestGet_OneConnectionLeft_RenewalGoesFirst(t *testing.T) {
+	db := sql.OpenDB(new(resetConnector))
+	defer db.Close()
+	for name, shared := range map[string]*sql.DB{"own pool": nil, "application's pool": db} {
+		virtualtime.Test(t, func(t *testing.T) {
+			var logins, served atomic.Int32
+			p := newPool(Source{shared: shared, Size: 8, Close: func() {}, Connect: func(context.Context) (Conn, error) {
+				if logins.Add(1) > 1 {
+					return nil, errors.New("password authentication failed")
+				}
+				return new(slowConn), nil
+			}})
+			defer p.close()
+			ctx := expect.Context(t)
+			last, err := p.get(ctx)
+			expect.OK(t, err)
+			var statements sync.WaitGroup
+			for _, ctx := range []context.Context{ctx, ctx, lease.WithRenewal(ctx), ctx} {
+				statements.Go(func() {
+					m, err := p.get(ctx)
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					if place := served.Add(1); lease.IsRenewal(ctx) && place != 1 {
+						t.Errorf("%s: the renewal is served in place %d", name, place)
+					}
+					p.put(m)
+				})
+				time.Sleep(2 * borrowWait)
+			}
+			p.put(last)
+			statements.Wait()
+		})
+	}
 }
