@@ -94,6 +94,10 @@ func failDNS(c *Cell) {
 }
 
 func moveNames(c *Cell) {
+	if onPage("sqltable")(c.setup) {
+		// The idle Locker logs its spare connections out after 30 s, which would count as requests.
+		time.Sleep(30*time.Second - followTimeout)
+	}
 	var old, current []*faultproxy.Proxy
 	c.eachRoute(func(r *route) {
 		old = append(old, c.Move(r.server, r.server))
