@@ -57,7 +57,9 @@ func (b *borrower) await(ctx context.Context) (*member, error) {
 		}
 		select {
 		case m := <-first:
-			return m, nil
+			if b.isAlive(ctx, m) {
+				return m, nil
+			}
 		case <-mayBorrow:
 			go b.borrow(borrowCtx, attempts, waiting.Done())
 		case a := <-attempts:
