@@ -50,7 +50,7 @@ func TestSpread_Outage_MovesNothing(t *testing.T) {
 
 // The next renewal would tell the leaders too late, since others take names that stay free.
 func TestSpread_StoreLosesItsData_MovesNothing(t *testing.T) {
-	for after := 2 * time.Second; after < lock.DefaultTTL; after += 1300 * time.Millisecond {
+	for after := time.Duration(0); after < lock.DefaultTTL; after += 1300 * time.Millisecond {
 		virtualtime.Test(t, func(t *testing.T) {
 			g := newGroup(t)
 			g.open = func(m *member) lock.Locker { return open(t, unnotified{m}, lock.Logger(slog.New(slog.DiscardHandler))) }
