@@ -28,6 +28,9 @@ func init() {
 	all, single, cluster := onPage("etcd"), named("etcd"), named("etcd-cluster")
 	settings := func(args ...string) catalog.Options { return catalog.Options{Settings: args} }
 	jwtKey, _ := filepath.Abs("testdata/etcd-jwt.txt") // without it the server does not start
+	// Tokens expire 40 to 100 times as often as by default. At the default cost of a login, a server
+	// that shares its processors with dozens of cells would do little else.
+	const cheapLogins = "--bcrypt-cost=4"
 	var peers etcdPeers
 	define(
 		Action{Operation: Switchover, On: cluster, Takes: 30 * time.Second, Do: transferEtcdLeader},
@@ -37,10 +40,10 @@ func init() {
 		Action{Operation: NewMember, On: all, Takes: 50 * time.Second, Routed: true, Do: replaceEtcdLeader},
 		Action{Operation: NewPassword, On: all, Takes: 20 * time.Second, Do: addEtcdUser},
 		Action{Operation: NewPassword, Variant: "same-user", On: all, Takes: time.Minute, Do: changeEtcdPassword},
-		Action{Operation: TokenExpires, On: all, Takes: 30 * time.Second, Options: settings("--auth-token-ttl=3"), Do: outliveEtcdTokens},
+		Action{Operation: TokenExpires, On: all, Takes: 30 * time.Second, Options: settings(cheapLogins, "--auth-token-ttl=3"), Do: outliveEtcdTokens},
 		Action{
 			Operation: TokenExpires, Variant: "jwt", On: all, Takes: 30 * time.Second, Do: outliveEtcdTokens,
-			Options: settings("--auth-token=jwt,sign-method=HS256,ttl=8s,priv-key=" + jwtKey),
+			Options: settings(cheapLogins, "--auth-token=jwt,sign-method=HS256,ttl=8s,priv-key="+jwtKey),
 		},
 		Action{Operation: StoreFull, On: all, Takes: time.Minute, Options: settings("--quota-backend-bytes=8388608"), Do: fillEtcd},
 	)
