@@ -32,8 +32,7 @@ func TestOpen_ConditionNotAtomicIsRefused(t *testing.T) {
 	}
 }
 
-func TestOpen_PassingErrorAtAnyRequestKeepsTheVerdict(t *testing.T) {
-	expect.Slow(t)
+func TestOpen_PassingErrorAtAnyRequestKeepsTheVerdict_Long(t *testing.T) {
 	type failure func(*mock, http.ResponseWriter, *http.Request)
 	reply := func(status int, code string) failure {
 		return func(_ *mock, w http.ResponseWriter, _ *http.Request) { reject(w, status, code) }

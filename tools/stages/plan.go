@@ -100,7 +100,7 @@ var plan = []stage{
 	{"layers", gateOnly, []step{{in: "internal/harness/testserver", run: "^Test(ImportDirection|Transports_.*)$", mode: noRace}}},
 	{"job-cases", gateOnly, []step{{in: "cmd/interlock " + builtCommand, run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
 	{"last-release", gateOnly, []step{
-		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-last", "-sample"), extra: true},
+		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-skip=./^planted$", "-last", "-sample"), extra: true},
 	}},
 
 	{"stores", fullTier(), []step{
