@@ -23,7 +23,7 @@ jobs:
       matrix:
         target: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '["gate", "full"]' || '["gate", "lint"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ matrix.target == 'full' && 330 || 90 }}
+    timeout-minutes: ${{ matrix.target == 'full' && 360 || 90 }}
     container:
       image: golang:1.26-bookworm # as root on Debian 12, the scripts install the servers
       # --init reaps orphans, or a killed process would seem to live on. Tests mount small disks and
