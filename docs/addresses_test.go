@@ -23,7 +23,9 @@ const released = `
 	backends/etcd.md backends/file.md backends/kubernetes.md backends/memory.md
 	backends/mongodb.md#set-up backends/mysql.md backends/postgres.md backends/redis.md
 	backends/redlock.md backends/s3.md#set-up backends/s3.md#what-breaks-it backends/sqltable.md
-	backends/zookeeper.md`
+	backends/zookeeper.md command.md fencing.md#what-defeats-a-fence fencing.md#where-the-tokens-are
+	internals/older-releases.md#redis migrating.md#leave-a-dead-store production.md#raise-the-token-base
+	start.md#urls`
 
 func TestAddresses_OfReleases_Exist(t *testing.T) {
 	for address := range strings.FieldsSeq(released) {

@@ -13,7 +13,8 @@ import (
 // are the reference. A line that ends in & goes on until the script's end.
 //
 // Beside the variables of a shell, lines have $ADDR, the address of the Redis in $URL, $SELF, the
-// program, and $PAST, a time. No result may depend on the time of day, or on how long a line takes.
+// program, and $PAST, a time. Their folder has a copy of testdata/locks.yaml. No result may depend
+// on the time of day, or on how long a line takes.
 type script struct {
 	name  string
 	value string // of $VALUE
@@ -125,6 +126,30 @@ var uses = map[string]string{
 		acquire --second-url= --for 1h a
 		extend --second-url= --for 2h $TICKET
 		release --second-url= $TICKET`,
+	"config": `
+		run --json --config locks.yaml --locker inventory --once-per 1h --scheduled $PAST a -- $JOB
+		forget --json --config locks.yaml --locker inventory a
+		acquire --json --config locks.yaml --locker inventory --for 1h a
+		extend --json --config locks.yaml --locker inventory --for 2h $TICKET
+		release --json --config locks.yaml --locker inventory $TICKET
+		break --json --config locks.yaml --locker inventory --yes a
+		run --json --config locks.yaml --locker reports a -- $JOB hold &
+		run --json --url $URL?prefix=shop a -- $JOB
+		STAGE=test run --json --config locks.yaml --locker reports a -- $JOB
+		status --json --config locks.yaml --locker reports a
+		list --json --config locks.yaml --locker reports
+		watch --json --config locks.yaml --locker reports a`,
+	"config-move": `
+		run --config locks.yaml --locker reports --once-per 1h --scheduled $PAST nightly -- $JOB
+		NEW_URL=$URL/1 copy-records --json --config locks.yaml --locker reports
+		status --json --url $URL/1 --once-per 1h --overdue 2h nightly
+		NEW_URL=$URL/1 run --json --config locks.yaml --locker reports a -- $JOB hold &
+		run --json --url $URL/1 a -- $JOB`,
+	"config-tools": `
+		doctor --json --config locks.yaml
+		doctor --json --config locks.yaml --locker reports --locker inventory
+		bench --json --config locks.yaml --locker reports --rounds 1 --for 10ms
+		torture --json --config locks.yaml --locker reports --seed 1 --for 1s --ttl 3s`,
 	"wrong-password": `
 		run --json --url redis://app:wrong@$ADDR a -- $JOB
 		status --json --url redis://app:wrong@$ADDR a`,

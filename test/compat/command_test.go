@@ -112,6 +112,7 @@ func compare(t *testing.T, s script, old, current string) (accepted []string, di
 // play returns a process for each line, once all have ended.
 func (s *shell) play(program string, lines []string) (processes []*process) {
 	s.vars["SELF"], s.vars["TICKET"] = program, ""
+	write(s.t, filepath.Join(s.dir, "locks.yaml"), read(s.t, "testdata/locks.yaml"))
 	for _, line := range lines {
 		line, background := strings.CutSuffix(line, " &")
 		_, args := splitLine(line)

@@ -65,6 +65,7 @@ var rows = []row{
 	{"httpfence", sqliteFile, httpFence},
 	{"mongofence", urlOf("mongodb-replica-set", ""), fence("mongofence")},
 	{"etcd-marker", addrsOf("etcd"), etcdMarker},
+	{"redis-configfile", addrsOf("redis"), configFile},
 	{"redis-spread", urlOf("redis", ""), spread}, // it counts processes with a read lock
 	{"mysql-spread", urlOf("mysql", ""), spread}, // and this with a semaphore
 }

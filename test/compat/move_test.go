@@ -37,3 +37,27 @@ func TestCommand_MoveWithOldAndNewHosts_ExcludesAndTokensGrow(t *testing.T) {
 		}
 	}
 }
+
+// One version takes a lock in step 2, which sets the move's record. The other is still in step 1,
+// and must issue the new store's tokens from then on.
+func TestCommand_MoveRecord_IsReadByTheOtherVersion(t *testing.T) {
+	current, all := buildCommand(t, today(t)), releases(t)
+	t.Parallel()
+	for _, r := range all {
+		if r.lacks("moverecord") {
+			continue
+		}
+		old := buildCommand(t, r)
+		for setter, programs := range map[string][2]string{r.name: {old, current}, "today": {current, old}} {
+			s := newShell(t, urlOf("redis", "?fencing=counter")(t).address)
+			s.vars["NEW"] = urlOf("etcd", "?token_base=9000000000000000")(t).address
+			inStep2 := s.start(programs[0], "run --url $NEW --second-url $URL moved -- $JOB")
+			inStep2.exits(0)
+			inStep1 := s.start(programs[1], "run --url $URL --second-url $NEW moved -- $JOB")
+			inStep1.exits(0)
+			if inStep1.token() <= inStep2.token() {
+				t.Errorf("%s has issued the token %d, and step 1 then has %d", setter, inStep2.token(), inStep1.token())
+			}
+		}
+	}
+}

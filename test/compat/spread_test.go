@@ -19,8 +19,8 @@ func spread(t *testing.T, s server, old, current build) string {
 	return "ok"
 }
 
-// checkSpread has second join first, and then take over from it. Each name must have one leader, but
-// the versions need not agree on the shares.
+// checkSpread has second join first, and then take over from it. Each name must have one leader. The
+// shares must become even, unless the release counts processes with other locks.
 func checkSpread(first, second *peer, timeout time.Duration) error {
 	group := newName()
 	names := []string{group + "1", group + "2", group + "3", group + "4", group + "5"}
@@ -41,6 +41,7 @@ func checkSpread(first, second *peer, timeout time.Duration) error {
 }
 
 func awaitOneLeaderEach(peers []*peer, names []string, timeout time.Duration) error {
+	mayBeUneven := slices.ContainsFunc(peers, func(p *peer) bool { return p.lacks("shares") })
 	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
 		var running []string
 		var shares []int
@@ -53,8 +54,9 @@ func awaitOneLeaderEach(peers []*peer, names []string, timeout time.Duration) er
 			running, shares = append(running, share...), append(shares, len(share))
 		}
 		slices.Sort(running)
+		even := slices.Max(shares)-slices.Min(shares) <= 1
 		switch {
-		case slices.Equal(running, names):
+		case slices.Equal(running, names) && (even || mayBeUneven):
 			return nil
 		case time.Now().After(deadline):
 			return fmt.Errorf("%d names have the shares %v", len(names), shares)
