@@ -22,7 +22,7 @@ func cluster(t *testing.T) *testserver.Etcd {
 }
 
 // The client knows only one member, and that one is cut off from the others.
-func TestQuorumLost_Long(t *testing.T) {
+func TestQuorumLost(t *testing.T) {
 	t.Parallel()
 	e := cluster(t)
 	l := lockerOn(t, clientOf(t, e.Addrs()[:1]))
@@ -56,7 +56,7 @@ func TestQuorumLost_Long(t *testing.T) {
 }
 
 // Tokens grow over a release, an expiry and a restart of every member.
-func TestTokensGrow_Long(t *testing.T) {
+func TestTokensGrow(t *testing.T) {
 	t.Parallel()
 	e := cluster(t)
 	last := int64(0)

@@ -265,7 +265,7 @@ func TestTryAcquire_EveryAddressRefuses_Refused(t *testing.T) {
 	})
 }
 
-func TestAcquire_ClusterReplaced_FollowsAfterTheTTL_Long(t *testing.T) {
+func TestAcquire_ClusterReplaced_FollowsAfterTheTTL(t *testing.T) {
 	forEachForeign(t, func(t *testing.T, old, replacement *testserver.Etcd) {
 		a, down := addressOf(t, old.Members[0]), addressOf(t, old.Members[0])
 		host, endpoint := a.named()
@@ -288,7 +288,7 @@ func TestAcquire_ClusterReplaced_FollowsAfterTheTTL_Long(t *testing.T) {
 	})
 }
 
-func TestConfirm_NameMovesToAnotherCluster_Stays_Long(t *testing.T) {
+func TestConfirm_NameMovesToAnotherCluster_Stays(t *testing.T) {
 	t.Parallel()
 	from, to := strangers(t)
 	port := twoAddresses(t, from.Addrs()[0], to.Addrs()[0])

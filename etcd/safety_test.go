@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/harness/testserver"
@@ -121,6 +123,81 @@ func TestRenewalCountsInOneTermOnly(t *testing.T) {
 	if l.since() != last {
 		t.Error("trust moved though no attempt stayed in one term")
 	}
+}
+
+func TestTrust_LateReplies_CountsFromSending(t *testing.T) {
+	t.Parallel()
+	p, err := faultproxy.New(own(t).Members[0].Addr())
+	must(t, err)
+	t.Cleanup(p.Close)
+	st := storeOn(t, clientOf(t, []string{p.Addr()}))
+	expect.TrustCountsFromSending(t, expect.NewClaim(st, "n"), func(d time.Duration) { p.SetMode(faultproxy.Delay(d)) })
+}
+
+// A waiter's turn has come, but its key expires before it takes the lock, and a newcomer finds the
+// queue empty.
+func TestTake_KeyEndsWhenItsTurnHasCome_NoSecondHolder(t *testing.T) {
+	t.Parallel()
+	e := own(t)
+	admin := clientOf(t, e.Addrs())
+	others := storeOn(t, admin)
+	var beforeTake atomic.Pointer[func()]
+	st := storeOn(t, clientOf(t, e.Addrs(), grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if txn, ok := req.(*pb.TxnRequest); ok && hasPut(txn) {
+			if run := beforeTake.Load(); run != nil {
+				(*run)()
+			}
+		}
+		return next(ctx, method, req, reply, cc, opts...)
+	})))
+	for _, name := range []string{"polls", "watches"} {
+		holder, waiter, newcomer := expect.Take(t, others, name), expect.NewClaim(st, name), expect.NewClaim(others, name)
+		waiter.Queue = true
+		if err := waiter.Take(t.Context()); !errors.Is(err, expect.ErrHeld) {
+			t.Fatalf("%s: got %v, want a place in the queue", name, err)
+		}
+		cs := waiter.Data.(*claimState)
+		expect.Free(t, holder)
+		if name == "watches" {
+			seeDelete(t, st, cs, admin)
+		}
+		overtake := sync.OnceValue(func() error { // a hedged copy of the request waits for it too
+			_, err := admin.Delete(t.Context(), cs.key)
+			return errors.Join(err, newcomer.Take(t.Context()))
+		})
+		beforeTake.Store(new(func() { _ = overtake() }))
+		err := waiter.Take(expect.Context(t))
+		beforeTake.Store(nil)
+		if !errors.Is(err, expect.ErrHeld) {
+			t.Errorf("the waiter that %s got %v, want ErrHeld", name, err)
+		}
+		must(t, overtake())
+		expect.Free(t, newcomer)
+		_ = waiter.Free(t.Context())
+	}
+}
+
+// seeDelete has a waiter's watch report that the key ahead was deleted. A watch takes a moment to
+// open, so the key is written and deleted until then.
+func seeDelete(t *testing.T, st *store, cs *claimState, admin *clientv3.Client) {
+	within(t, 30*time.Second, "the watch has seen a deletion", func() bool {
+		if cs.watch.SawDelete() {
+			return true
+		}
+		cs.watchPredecessor(st)
+		_, err := admin.Put(t.Context(), cs.ahead, "")
+		must(t, err)
+		_, err = admin.Delete(t.Context(), cs.ahead)
+		must(t, err)
+		return false
+	})
+}
+
+// hasPut reports whether a transaction writes a key if its conditions hold.
+func hasPut(txn *pb.TxnRequest) bool {
+	return slices.ContainsFunc(txn.GetSuccess(), func(op *pb.RequestOp) bool {
+		return op.GetRequestPut() != nil || hasPut(op.GetRequestTxn())
+	})
 }
 
 // If a waiter's own key is deleted, the one behind it wakes up. It must not conclude that

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -147,7 +148,7 @@ func TestSingleReadOnlyServerKeepsLocks(t *testing.T) {
 	must(t, next(t, "the waiter", waiter).Release(t.Context()))
 }
 
-func TestLockerFollowsAHostName_Long(t *testing.T) {
+func TestLockerFollowsAHostName(t *testing.T) {
 	t.Parallel()
 	old, current := own(t), own(t)
 	var addr atomic.Value
@@ -164,6 +165,28 @@ func TestLockerFollowsAHostName_Long(t *testing.T) {
 	must(t, err)
 	if _, err := openURL(t, current.URL()).TryAcquire(t.Context(), "n"); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("a second client of the new server: %v", err)
+	}
+}
+
+// A new session finds the switchover before the next probe does. Others can then get the old
+// server's locks, so their holders are told at once.
+func TestConnect_ReachesAnotherServer_EndsOlderSessions(t *testing.T) {
+	t.Parallel()
+	old, current := own(t), own(t)
+	var primary atomic.Pointer[testserver.Postgres]
+	primary.Store(old)
+	l := lockerWith(t, old.URL(), func(c *pgxpool.Config) {
+		c.ConnConfig.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, primary.Load().Addr())
+		}
+	})
+	held, err := l.Acquire(expect.Context(t), "held")
+	must(t, err)
+	primary.Store(current)
+	_, err = l.Acquire(expect.Context(t), "n", lock.TTL(time.Minute)) // another TTL needs another session
+	must(t, err)
+	if err := held.Confirm(expect.Context(t)); !errors.Is(err, lock.ErrLost) {
+		t.Errorf("the lock on the old server: got %v, want ErrLost", err)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 
 // A pooler that shares server connections is detected whatever other clients do, and the
 // check leaves nothing on the shared connections.
-func TestSharingPoolerIsAlwaysFound_Long(t *testing.T) {
+func TestSharingPoolerIsAlwaysFound(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	for what, settings := range map[string][]string{

@@ -287,7 +287,7 @@ func TestTokensAreOnDisk(t *testing.T) {
 
 // If the synchronous standby is down, locks with tokens wait for it, while the session's
 // other locks are confirmed.
-func TestSynchronousStandbyAway_Long(t *testing.T) {
+func TestSynchronousStandbyAway(t *testing.T) {
 	t.Parallel()
 	s := own(t, "synchronous_standby_names=nobody")
 	l := lockerOn(t, s.URL(), Options{}, lock.TTL(ttl))
@@ -407,4 +407,11 @@ func TestInTx(t *testing.T) {
 		}
 		must(t, tx.Rollback(t.Context()))
 	}
+}
+
+func TestTrust_LateReplies_CountsFromSending(t *testing.T) {
+	t.Parallel()
+	p, url := via(t, databaseFor(t))
+	st := storeOn(t, url, Options{})
+	expect.TrustCountsFromSending(t, expect.NewClaim(st, "n"), func(d time.Duration) { p.SetMode(faultproxy.Delay(d)) })
 }

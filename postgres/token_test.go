@@ -43,7 +43,7 @@ func TestTokensBesideNotices(t *testing.T) {
 
 // A token is given only when the synchronous standby has it, whatever the role's
 // settings, how many ask at once, and who cancels the server's wait.
-func TestTokensAreOnTheStandby_Long(t *testing.T) {
+func TestTokensAreOnTheStandby(t *testing.T) {
 	t.Parallel()
 	s := own(t)
 	standby := testserver.NeedPostgres(t, testserver.PostgresOptions{StandbyOf: s})

@@ -20,7 +20,7 @@ import (
 
 // A lock counts only once all the replicas asked for have it, whoever else is
 // in step, and however it was taken.
-func TestReplicas_Long(t *testing.T) {
+func TestReplicas(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	ctx, admin := t.Context(), s.admin()

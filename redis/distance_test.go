@@ -43,6 +43,18 @@ func TestGrantSaysWhenItWasSent(t *testing.T) {
 	}
 }
 
+func TestTrust_LateReplies_CountsFromSending(t *testing.T) {
+	t.Parallel()
+	p := proxied(t, startServer(t))
+	st := openStore(t, "redis://"+p.Addr())
+	delay := func(d time.Duration) { p.SetMode(faultproxy.Delay(d)) }
+	for _, others := range []int{0, driver.Any} { // shared locks have scripts of their own
+		c := expect.NewClaim(st, "n")
+		c.Others = others
+		expect.TrustCountsFromSending(t, c, delay)
+	}
+}
+
 // Locks are kept where the server is so far away that a renewal has time for one
 // round trip, also if the server has forgotten the scripts.
 func TestFarServer_Long(t *testing.T) {

@@ -67,7 +67,7 @@ func TestSlowConnectAfterARest_Long(t *testing.T) {
 	must(t, err)
 }
 
-func TestBusyLockerFollowsAMovedName_Long(t *testing.T) {
+func TestBusyLockerFollowsAMovedName(t *testing.T) {
 	t.Parallel()
 	old, promoted := startServer(t), startServer(t)
 	ctx, admin := t.Context(), promoted.admin()

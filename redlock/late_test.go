@@ -18,7 +18,7 @@ import (
 
 // What an attempt got too late is given back in the background. The next attempt
 // of the same Acquire has the lock by then, which must stay.
-func TestCleanupSparesTheNextAttempt_Long(t *testing.T) {
+func TestCleanupSparesTheNextAttempt(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ps, via := proxies(t, ss.addrs())
@@ -63,7 +63,7 @@ func TestCleanupSparesTheNextAttempt_Long(t *testing.T) {
 
 // Whatever is late, on whichever way to a server, there is one holder.
 // It runs alone: its load would starve the other tests with short timeouts.
-func TestOneHolderWhateverIsLate_Long(t *testing.T) {
+func TestOneHolderWhateverIsLate(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{})
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()

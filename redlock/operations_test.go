@@ -170,7 +170,7 @@ func TestHooksApplyAndThePoolIsOurOwn(t *testing.T) {
 	}
 }
 
-func TestNameMoves_Long(t *testing.T) {
+func TestNameMoves(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 2, testserver.RedisOptions{})
 	var target atomic.Int32

@@ -19,7 +19,7 @@ const ttl = 4 * time.Second
 
 // A server that may have forgotten a lock has no vote for as long as one
 // can live. Without that rule (quarantine=off) the same steps give two holders.
-func TestForgetfulServerHasNoVote_Long(t *testing.T) {
+func TestForgetfulServerHasNoVote(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ps, via := proxies(t, ss.addrs())
@@ -329,4 +329,15 @@ func TestBrokenLockIsFreedByItsHolder(t *testing.T) {
 	next, err := l.TryAcquire(t.Context(), "n")
 	must(t, err)
 	must(t, next.Release(t.Context()))
+}
+
+func TestTrust_LateReplies_CountsFromSending(t *testing.T) {
+	t.Parallel()
+	ps, via := proxies(t, start(t, 3, testserver.RedisOptions{}).addrs())
+	s := openStore(t, urlOf(via, "quarantine=off"))
+	expect.TrustCountsFromSending(t, expect.NewClaim(s, "n"), func(d time.Duration) {
+		for _, p := range ps {
+			p.SetMode(faultproxy.Delay(d))
+		}
+	})
 }

@@ -166,7 +166,7 @@ func TestScenarioSplitVotes(t *testing.T) {
 }
 
 func TestScenarioRestart(t *testing.T) {
-	// The steps are those of TestForgetfulServerHasNoVote_Long.
+	// The steps are those of TestForgetfulServerHasNoVote.
 	scenario(t, "A server restarts empty", "No second holder: quarantine")
 }
 

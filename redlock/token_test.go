@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -50,6 +51,34 @@ func TestTokensGrowAfterAllCountersAreLost(t *testing.T) {
 	must(t, ss.each((*testserver.Redis).Restart))
 	if after := nextToken(t, l); before <= 0 || after <= before {
 		t.Errorf("token %d after %d", after, before)
+	}
+}
+
+// A server confirms a token only if it gave its counter with the lock, and has had the lock since.
+// Here only one of three has, so another claim may have got the same token from the other two.
+func TestToken_MajorityChangesBetweenTheSteps_IsNotIssued(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{})
+	s, ctx := openStore(t, urlOf(ss.addrs(), "quarantine=off&fencing=counter")).(*store), t.Context()
+	unreadable, forgetful := admin(t, ss[0].Addr()), admin(t, ss[1].Addr())
+	must(t, unreadable.Set(ctx, "interlock:token", "text", 0).Err())
+
+	c := expect.NewClaim(s, "n")
+	c.Op = driver.Take
+	claims := []*driver.Claim{&c.Claim}
+	r := s.newRound(claims)
+	for i := range s.nodes {
+		s.taking.Add(1)
+		r.ask(ctx, i)
+	}
+	if yes := r.votes[0].yes; yes != 0b110 {
+		t.Fatalf("the servers %03b gave the lock and a counter, want 110", yes)
+	}
+	must(t, unreadable.Del(ctx, "interlock:token").Err())
+	must(t, forgetful.Del(ctx, lockKey).Err())
+	r.close(ctx, claims, false)
+	if c.State == driver.Granted || !strings.Contains(fmt.Sprint(c.Err), "confirmed the fencing token") {
+		t.Errorf("got %+v, want too few confirmations", c.Answer)
 	}
 }
 

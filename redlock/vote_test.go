@@ -258,7 +258,7 @@ func TestOpenTellsWhatIsAmiss(t *testing.T) {
 
 // One server after the other dies, stops or has its clock set, and Lockers come and
 // go: there is one holder, and everybody gets the lock.
-func TestOneHolderWhateverOneServerDoes_Long(t *testing.T) {
+func TestOneHolderWhateverOneServerDoes(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{FakeClock: true})
 	const maxTTL = 2 * time.Second
 	open1(t, urlOf(ss.addrs(), "quarantine=off")) // gives the servers their marks

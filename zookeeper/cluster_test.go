@@ -39,7 +39,7 @@ func watchesOfAll(t testing.TB, z *testserver.ZooKeeper) (n int) {
 
 // Tokens grow over a release, an expiry, the removal of the parent and a restart
 // of every member.
-func TestTokensGrow_Long(t *testing.T) {
+func TestTokensGrow(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3})
 	c := admin(t, z)

@@ -34,7 +34,7 @@ func TestBreakFreesAReleasedLock(t *testing.T) {
 }
 
 // A session that is left to expire ends with its MinHold, unless it also has a held lock.
-func TestAbandonedSessionEndsWithMinHold_Long(t *testing.T) {
+func TestAbandonedSessionEndsWithMinHold(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3})
 	other := lockerOn(t, z.Addrs(), options(z))

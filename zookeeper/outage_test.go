@@ -21,7 +21,7 @@ import (
 // After an outage of the whole store for longer than the TTL, no lock has two holders,
 // and no name stays blocked. When the servers are back they restart every session's
 // timeout, so the old nodes still exist, and the first answers may be lost.
-func TestWholeStoreAway_Long(t *testing.T) {
+func TestWholeStoreAway(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true})
 	p := proxyTo(t, z)

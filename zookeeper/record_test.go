@@ -111,7 +111,7 @@ func TestRecord_OneServer(t *testing.T) {
 }
 
 // A leader without its followers answers reads and sync until syncLimit has passed.
-func TestReadRecord_LeaderWithoutQuorum_Long(t *testing.T) {
+func TestReadRecord_LeaderWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3})
 	leader := z.Leader(t.Context())

@@ -22,7 +22,7 @@ import (
 
 // A follower that is cut off still answers reads, even for a session that the others have
 // ended. Only a transaction proves that a session is alive.
-func TestTrustNeedsAQuorum_Long(t *testing.T) {
+func TestTrustNeedsAQuorum(t *testing.T) {
 	t.Parallel()
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Own: true, Members: 3, Settings: []string{"syncLimit=100"}})
 	leader := z.Leader(t.Context())
@@ -61,6 +61,14 @@ func TestTrustNeedsAQuorum_Long(t *testing.T) {
 	for _, m := range z.Members {
 		must(t, m.Resume())
 	}
+}
+
+func TestTrust_LateReplies_CountsFromSending(t *testing.T) {
+	t.Parallel()
+	z, o := sharedServer(t)
+	p := proxyTo(t, z)
+	st := storeOn(t, []string{p.Addr()}, o)
+	expect.TrustCountsFromSending(t, claim(st, "n"), func(d time.Duration) { p.SetMode(faultproxy.Delay(d)) })
 }
 
 // Deleting a waiter's node lets nobody in early, and the waiter queues again.

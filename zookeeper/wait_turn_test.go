@@ -187,3 +187,27 @@ func TestNobodyIsDeadForAnOutage(t *testing.T) {
 	must(t, next.Free(t.Context()))
 	must(t, last.Free(t.Context()))
 }
+
+// A slow waiter takes the lock just after the one behind it has decided that it is dead.
+func TestEvictDeadWaiter_ItHasJustTakenTheLock_LeavesIt(t *testing.T) {
+	t.Parallel()
+	z, o := sharedServer(t)
+	st := storeOn(t, z.Addrs(), o)
+	holder, slow, last := taken(t, st, "n"), waiting(st, "n"), waiting(st, "n")
+	for _, c := range []*expect.Claim{slow, last} {
+		_ = c.Take(t.Context())
+		stateOf(c).evictDeadWaiter(t.Context()) // it says that it waits
+	}
+	must(t, holder.Free(t.Context()))
+	p := stateOf(last)
+	p.evictDeadWaiter(t.Context())
+	within(t, waitLimit, "the slow waiter's turn has timed out", func() bool { return p.nextCheck() == 0 })
+	must(t, slow.Take(t.Context()))
+	p.evictDeadWaiter(t.Context())
+	if err := last.Take(t.Context()); !errors.Is(err, expect.ErrHeld) {
+		t.Errorf("the last waiter got %v, want ErrHeld", err)
+	}
+	must(t, slow.Renew(t.Context()))
+	must(t, slow.Free(t.Context()))
+	must(t, last.Free(t.Context()))
+}
