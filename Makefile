@@ -9,12 +9,12 @@ quick: ## after each edit: the fast tests that need no server
 test: ## the library's fast tests, and Redis, Redlock, etcd, ZooKeeper and Postgres, installed or in Docker
 	scripts/servers --main >/dev/null
 	scripts/stages test
-	@echo "Left to make gate: the race detector, the command, the examples and the other stores."
+	@echo "Left to make gate: the race detector, the stores' own tests, the command and the examples."
 
-gate: ## before a merge, as CI does: make test, a sample of each longer suite, and the linter
+gate: ## before a merge, as CI does: make test, the five stores' own tests, a sample of each longer suite, and the linter
 	.ci/run
 
-full: ## nightly and before a release: everything; FROM=soak begins at that stage, RESUME=1 skips those that passed
+full: ## before a release: all tests; FROM=soak begins at that stage, RESUME=1 skips those that passed
 	scripts/stages $(if $(FROM),-from $(FROM)) $(if $(RESUME),-resume) full
 
 help: ## list the targets

@@ -21,22 +21,56 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '["gate", "full"]' || '["gate", "lint"]') }}
+        target: [gate, lint]
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ matrix.target == 'full' && 360 || 90 }}
-    container:
+    timeout-minutes: 90
+    container: &debian
       image: golang:1.26-bookworm # as root on Debian 12, the scripts install the servers
       # --init reaps orphans, or a killed process would seem to live on. Tests mount small disks and
       # create PID namespaces, and make full starts a container engine, which needs the host's
       # cgroups and a /tmp that is no overlay. Each Postgres takes shared memory.
       options: --init --privileged --cgroupns=host --volume /tmp --shm-size=1g
     steps:
-      - uses: actions/checkout@v5
+      - &checkout
+        uses: actions/checkout@v5
         with: {fetch-depth: 0} # scripts/compat builds the releases from the history
-      - run: git config --system --add safe.directory '*' # the runner's user owns the folder
-      - uses: mamba-org/setup-micromamba@v2 # for scripts/extra-servers
+      - &trust-checkout
+        run: git config --system --add safe.directory '*' # the runner's user owns the folder
+      - &micromamba
+        uses: mamba-org/setup-micromamba@v2 # for scripts/extra-servers
         with: {init-shell: none}
       - run: make ${{ matrix.target }}
+
+  plan: # tools/stages/plan.go divides make full into jobs
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    outputs:
+      jobs: ${{ steps.plan.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26"}
+      - id: plan
+        run: |
+          jobs=$(scripts/stages -jobs full)
+          echo "jobs=$jobs" >>"$GITHUB_OUTPUT"
+
+  full:
+    name: full, ${{ matrix.stages }}
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: ${{ fromJSON(needs.plan.outputs.jobs) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 150
+    container: *debian
+    steps:
+      - *checkout
+      - *trust-checkout
+      - *micromamba
+      - run: scripts/stages ${{ matrix.stages }}
 
   without-servers:
     name: without servers, on ${{ matrix.os }}

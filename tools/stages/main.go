@@ -19,8 +19,9 @@ func main() {
 	log.SetFlags(0)
 	from := flag.String("from", "", "begin at this `stage`")
 	resume := flag.Bool("resume", false, "leave out the stages that this commit has passed")
+	jobs := flag.Bool("jobs", false, "run nothing, and print the stages of each parallel job as JSON")
 	flag.Usage = func() {
-		log.Print("usage: scripts/stages [-from STAGE] [-resume] TIER|STAGE...")
+		log.Print("usage: scripts/stages [-from STAGE] [-resume] [-jobs] TIER|STAGE...")
 		flag.PrintDefaults()
 		for _, s := range plan {
 			log.Printf("%-22s %s", s.name, strings.Join(s.groups, " "))
@@ -32,6 +33,12 @@ func main() {
 		flag.Usage()
 		log.Print(err)
 		os.Exit(2)
+	}
+	if *jobs {
+		if err := printJobs(os.Stdout, chosen); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	tests, err := findTests(os.DirFS("."))
 	if err != nil {

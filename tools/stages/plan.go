@@ -5,6 +5,7 @@ var (
 	testTier = []string{"test", "full"}
 	gateTier = []string{"gate", "full"}
 	gateOnly = []string{"gate"} // a stage of the full run has the whole of it
+	noTier   []string           // it runs only by name
 )
 
 // fullTier adds the make targets that run a stage too.
@@ -16,8 +17,9 @@ const (
 	sqlStores    = "mysql test/sqltable "
 	fences       = "fence/... test/fence examples/inventory "
 	builtCommand = "cmd/interlock/internal/e2e "
+	wholeCommand = builtCommand + "cmd/interlock "
 	// programs start processes or servers in nearly all their tests.
-	programs = builtCommand + "cmd/interlock storetest/... internal/harness/... test/interop "
+	programs = wholeCommand + "storetest/... internal/harness/... test/interop "
 	// largeImports take long to compile, with clients such as those of S3, Kubernetes, MongoDB and SQLite.
 	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect test/urls "
 	// suites have scripts of their own.
@@ -31,13 +33,15 @@ const (
 	extra    = "_Extra$"
 	suffixed = long + "|" + extra
 
-	// serverChecks are the conformance checks of what the lease layer needs from a server: atomic
-	// conditions, its clock, its keys and durability.
-	serverChecks = `./(^processes-exclude|theft|loss$|^token|^late-(request|grant)|^lost-|^record-|^break$|^inspect$|^slots$|^readers-share|stale|survive-restart|^names-|^crash-frees$|^renewal-keeps|^watch-reports)`
+	// tokenChecks are the conformance checks of fencing tokens, which Redis and Redlock issue only on request.
+	tokenChecks = "./(^token|^stale-writer$)"
 	// longChecks are those that INTERLOCK_LONG adds or makes stricter. Of others it lengthens the loops.
 	longChecks = "together/^(distance-is-no-fault|moved-name-leaves-running-server)$"
 	// loadCheck needs 200 writes a second from a server that shares its processors with the client.
 	loadCheck = "alone/^many-held-locks$"
+
+	// commandTools are the tests of the subcommands that run no job under a lock.
+	commandTools = "^Test(Bench|Torture|Doctor|ManualPages|Completion)"
 
 	// stall holds 20,000 locks on one store after another.
 	stall = "^TestStall_ManyLocksAreKept_Long$"
@@ -48,7 +52,7 @@ const (
 	moves = "^TestMove_"
 	// spread takes minutes, and runs alone.
 	spread = "^TestSpread$"
-	// spreadUptime takes 20 minutes, and starts thousands of processes.
+	// spreadUptime is a measurement. It takes 20 minutes, and starts thousands of processes.
 	spreadUptime = "^TestSpreadUptime$"
 	// Each of these starts every store. Together they overload two processors.
 	scenarios = "^TestScenarios$"
@@ -72,6 +76,10 @@ func suite(name, run, skip string) step {
 	return step{script: command("scripts/"+name, "-run="+run, "-skip="+skip), in: "test/" + name, run: run, skip: skip, extra: true}
 }
 
+// jobStarts divide the plan into the nightly run's parallel jobs, of about an hour each on two cores.
+// A job ends where the next begins, so a new stage always belongs to one.
+var jobStarts = []string{"long-stores", "extra", "moves", "operations-tables", "record"}
+
 var plan = []stage{
 	{"quick-library", fullTier("quick", "test"), []step{{in: "...", except: notQuick + largeImports, skip: suffixed, mode: short}}},
 	{"main-stores", testTier, []step{
@@ -80,17 +88,16 @@ var plan = []stage{
 	}},
 
 	{"quick-modules", fullTier("quick"), []step{{in: largeImports, except: notQuick, skip: suffixed, mode: short}}}, // library has them whole
-	{"conformance", gateTier, []step{{in: mainStores, run: "^TestConformance$"}}},
+	{"conformance", fullTier(), []step{{in: mainStores, run: "^TestConformance$"}}},                                 // again, with the race detector and a recent etcd
+	{"stores", gateTier, []step{{in: mainStores, skip: suffixed + "|^TestConformance$"}}},
+	{"token-checks", gateOnly, []step{{in: "redis redlock", run: "^TestConformance(Counter|WithTokens)" + long, subtests: tokenChecks}}},
+	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
 		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/identity test/sim", skip: suffixed},
 	}},
 	{"identity", gateTier, []step{{in: "test/identity", skip: long}}}, // alone: it starts dozens of servers
 	{"simulators", gateTier, []step{{in: "test/sim", skip: long, mode: noRace}}},
-	{"server-checks", gateOnly, []step{
-		{in: "...", run: "^TestConformance.*" + extra, subtests: serverChecks, extra: true, serial: true},
-		{in: "mongodb/mongofence", run: "^TestWrite_ReplicaSet" + extra, extra: true},
-	}},
 	{"operations-sample", gateOnly, []step{
 		{script: command("scripts/operations", "-skip=Mutants", "-sample")},
 	}},
@@ -98,15 +105,12 @@ var plan = []stage{
 		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
 	{"layers", gateOnly, []step{{in: "internal/harness/testserver", run: "^Test(ImportDirection|Transports_.*)$", mode: noRace}}},
-	{"job-cases", gateOnly, []step{{in: "cmd/interlock " + builtCommand, run: "^Test(JobCases|FurtherLock|Arguments)_", mode: noRace}}},
 	{"last-release", gateOnly, []step{
 		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-skip=./^planted$", "-last", "-sample"), extra: true},
 	}},
 
-	{"stores", fullTier(), []step{
-		{in: mainStores, skip: suffixed + "|^TestConformance$"},
-		{in: sqlStores + programs, skip: suffixed},
-	}},
+	{"other-stores", fullTier(), []step{{in: sqlStores + programs, except: wholeCommand, skip: suffixed}}},
+	{"command-tools", fullTier(), []step{{in: wholeCommand, run: commandTools, skip: suffixed}}},
 	{"long-stores", fullTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
 	{"long-others", fullTier("long"), []step{
 		{in: "...", except: suites + mainStores + sqlStores + "test/sim", run: long},
@@ -134,7 +138,7 @@ var plan = []stage{
 	{"periods", fullTier(), []step{suite("acceptance", periods, "")}},
 	{"moves", fullTier(), []step{suite("acceptance", moves, "")}},
 	{"spread", fullTier(), []step{suite("acceptance", spread, "")}},
-	{"spread-uptime", fullTier(), []step{
+	{"spread-uptime", noTier, []step{
 		{script: command("scripts/acceptance", "-race=false", "-timeout=45m", "-run="+spreadUptime, "-uptime"), in: "test/acceptance", run: spreadUptime},
 	}},
 	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},

@@ -10,8 +10,11 @@ import (
 	"testing/fstest"
 )
 
-// generators are written as tests, and only draw for the manual.
-var generators = []string{"examples/metrics TestPicture"}
+// notInFull are written as tests, but only make figures for the manual.
+var notInFull = []string{
+	"examples/metrics TestPicture",
+	"test/acceptance TestSpreadUptime", // the stage spread-uptime runs it; the simulator asserts the same bound
+}
 
 // notRun returns the tests that no stage of the full run runs whole. A step with -short does not
 // count, since it lets tests skip. A fuzz target needs a step with the fuzzer too.
@@ -40,8 +43,8 @@ func TestPlan_RunsEveryTest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := notRun(plan, tests); !slices.Equal(got, generators) {
-		t.Errorf("no stage of plan.go runs %q, want only %q", got, generators)
+	if got := notRun(plan, tests); !slices.Equal(got, notInFull) {
+		t.Errorf("no stage of plan.go runs %q, want only %q", got, notInFull)
 	}
 	for _, stage := range plan {
 		for i, s := range stage.steps {
@@ -49,6 +52,27 @@ func TestPlan_RunsEveryTest(t *testing.T) {
 				t.Errorf("step %d of %s selects no test", i+1, stage.name)
 			}
 		}
+	}
+}
+
+func TestPlan_Gate_RunsTheMainStoresWithTheRaceDetector(t *testing.T) {
+	tests, err := findTests(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	own := step{in: "redis/... redlock/... etcd/... zookeeper/... postgres/...", skip: suffixed + "|^TestConformance$"}
+	missing := own.selects(tests, "linux")
+	for _, stage := range plan {
+		for _, s := range stage.steps {
+			runsWholeTests := s.script == nil && s.subtests == ""
+			if stage.isIn("gate") && s.mode == race && runsWholeTests {
+				run := s.selects(tests, "linux")
+				missing = slices.DeleteFunc(missing, func(t test) bool { return slices.Contains(run, t) })
+			}
+		}
+	}
+	for _, left := range missing {
+		t.Errorf("the gate does not run %s %s", left.dir(), left.name)
 	}
 }
 
