@@ -78,7 +78,7 @@ func suite(name, run, skip string) step {
 
 // jobStarts divide the plan into the nightly run's parallel jobs, of about an hour each on two cores.
 // A job ends where the next begins, so a new stage always belongs to one.
-var jobStarts = []string{"long-stores", "extra", "moves", "operations-tables", "record"}
+var jobStarts = []string{"long-stores", "extra", "moves", "operations-tables", "record", "compat"}
 
 var plan = []stage{
 	{"quick-library", fullTier("quick", "test"), []step{{in: "...", except: notQuick + largeImports, skip: suffixed, mode: short}}},
