@@ -33,8 +33,8 @@ const (
 	extra    = "_Extra$"
 	suffixed = long + "|" + extra
 
-	// tokenChecks are the conformance checks of fencing tokens, which Redis and Redlock issue only on request.
-	tokenChecks = "./(^token|^stale-writer$)"
+	// fencingChecks are the conformance checks of fencing tokens, which Redis and Redlock issue only on request.
+	fencingChecks = "./(^token|^stale-writer$)"
 	// longChecks are those that INTERLOCK_LONG adds or makes stricter. Of others it lengthens the loops.
 	longChecks = "together/^(distance-is-no-fault|moved-name-leaves-running-server)$"
 	// loadCheck needs 200 writes a second from a server that shares its processors with the client.
@@ -90,7 +90,7 @@ var plan = []stage{
 	{"quick-modules", fullTier("quick"), []step{{in: largeImports, except: notQuick, skip: suffixed, mode: short}}}, // library has them whole
 	{"conformance", fullTier(), []step{{in: mainStores, run: "^TestConformance$"}}},                                 // again, with the race detector and a recent etcd
 	{"stores", gateTier, []step{{in: mainStores, skip: suffixed + "|^TestConformance$"}}},
-	{"token-checks", gateOnly, []step{{in: "redis redlock", run: "^TestConformance(Counter|WithTokens)" + long, subtests: tokenChecks}}},
+	{"token-checks", gateOnly, []step{{in: "redis redlock", run: "^TestConformance(Counter|WithTokens)" + long, subtests: fencingChecks}}},
 	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
