@@ -2,10 +2,8 @@ package fencing
 
 import (
 	"fmt"
-	"reflect"
 	"runtime"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -15,7 +13,7 @@ import (
 // token, unless that is Transferable. It would wait for itself, and the database sees no
 // deadlock in that.
 //
-// A Write inside a Write on one pool is refused before it takes a connection. In other cases
+// A Write inside a Write on one pool is refused by TakeTurn. In other cases
 // only the server can say whether both transactions use one database: see postgresWaitForOuter
 // and mysqlTransaction. Fencing itself relies on none of this.
 
@@ -33,33 +31,4 @@ func goroutineID() string {
 	var buf [40]byte
 	id, _, _ := strings.Cut(strings.TrimPrefix(string(buf[:runtime.Stack(buf[:], false)]), "goroutine "), " ")
 	return id
-}
-
-// callKey groups the calls of one holder. Fields that do not matter to a map are left empty.
-type callKey struct {
-	pool            any
-	goroutine       string
-	table, resource string
-	token           lock.Token
-}
-
-// poolKey returns pool, or a unique value if pool cannot be the key of a map.
-func poolKey(pool any) any {
-	if reflect.ValueOf(pool).Comparable() {
-		return pool
-	}
-	return new(byte)
-}
-
-// running has a callKey for each Write and WriteShared in progress.
-var running sync.Map
-
-// Enter records that this goroutine writes through pool until it calls leave. It returns an
-// error if the goroutine already does.
-func (t Table) Enter(pool any, resource string, token lock.Token) (leave func(), err error) {
-	key := callKey{poolKey(pool), goroutineID(), t.Name, resource, token}
-	if _, nested := running.LoadOrStore(key, nil); nested {
-		return nil, fmt.Errorf("fence %q: %w", resource, errNested)
-	}
-	return func() { running.Delete(key) }, nil
 }

@@ -26,7 +26,7 @@ FROM (SELECT (` + strings.NewReplacer("$1", "$7", "$2", "$8").Replace(postgresPr
 
 // prepareAndShare is preparePostgres that may also run postgresTryShare.
 func (t Table) prepareAndShare(ctx context.Context, tx Conn, resource string, token lock.Token) (tables []string, state postgresState, err error) {
-	if _, paused := currentPause(resource); paused {
+	if paused.has(callKey{resource: resource}) {
 		return nil, state, errPaused
 	}
 	if table, ok := lastResolved.Load(t.Name); ok {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/hex"
+	"errors"
 	"time"
 
 	"github.com/interlock-go/lock/internal/storekit/errclass"
@@ -83,6 +84,18 @@ const postgresSetRow = `SELECT (set_config('interlock.fence_row', ARRAY[$1::text
 		THEN NOT pg_try_advisory_xact_lock(($5)::bigint) END, false)::text,
 	($4::boolean)::text]::text, true)::text[])[4]::boolean`
 
+// While Shared transactions overlap, postgresCheckSnapshot would fail on every retry. So after it
+// has failed, this process pauses new ones for the resource, until a retry has passed or a time is up.
+var paused expiringSet
+
+const (
+	minPause = 500 * time.Millisecond // for the caller to begin again
+	maxPause = 5 * time.Second
+)
+
+// errPaused makes WriteShared return its connection, which the retry may need, and wait.
+var errPaused = errors.New("shared transactions are paused for an exclusive one; retry")
+
 // raiseInSnapshot is raiseShown above READ COMMITTED.
 func (r postgresRow) raiseInSnapshot(ctx context.Context, tx Conn, state postgresState) (int64, error) {
 	start := time.Now()
@@ -96,11 +109,12 @@ func (r postgresRow) raiseInSnapshot(ctx context.Context, tx Conn, state postgre
 		err = tx.Exec(ctx, postgresCheckSnapshot)
 	}
 	if errclass.SQLState(err) == serializationFailure {
-		pauseSharers(string(r.resource), time.Since(start))
+		// The retry may wait as long as this attempt has, for the sharers that queued behind it.
+		paused.add(callKey{resource: string(r.resource)}, min(minPause+2*time.Since(start), maxPause))
 	}
 	if err != nil {
 		return 0, err
 	}
-	resumeSharers(string(r.resource))
+	paused.remove(callKey{resource: string(r.resource)})
 	return Postgres.For(r.table).raise(ctx, tx, r.resource, r.token)
 }
