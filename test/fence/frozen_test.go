@@ -3,6 +3,7 @@
 package sqltest
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -44,6 +45,8 @@ type busyHolder struct {
 	Call    string `json:"call"`
 	Item    item   `json:"item"`
 	Writers int    `json:"writers"`
+
+	timeout time.Duration // of each call of its successor; 0 for none
 }
 
 // update changes the row in a fenced transaction, and calls work before it commits.
@@ -90,10 +93,11 @@ func (h busyHolder) connect(ctx context.Context) (update, error) {
 func (h busyHolder) through(calls fencedCalls, statement string) update {
 	var raised atomic.Bool
 	return func(ctx context.Context, token lock.Token, work func()) error {
-		if h.Call == "CheckShared" && !raised.Swap(true) {
+		if h.Call == "CheckShared" && !raised.Load() {
 			if err := calls["Write"](ctx, h.Item.resource(), token, writeNothing); err != nil {
 				return err
 			}
+			raised.Store(true)
 		}
 		return calls[h.Call](ctx, h.Item.resource(), token, func(tx openTx) error { return thenWork(tx.exec(ctx, statement), work) })
 	}
@@ -154,6 +158,19 @@ func (h busyHolder) writeUntilStale(ctx context.Context) error {
 	return nil
 }
 
+// repeatOnTimeout writes as a successor whose requests each have a deadline.
+func (write update) repeatOnTimeout(ctx context.Context, timeout time.Duration) error {
+	for {
+		request, cancel := context.WithTimeout(ctx, timeout)
+		err := write(request, 6, func() {})
+		timedOut := err != nil && request.Err() != nil
+		cancel()
+		if !timedOut || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
 // succeedFrozen stops the holder, and writes as its successor.
 func succeedFrozen(t *testing.T, h busyHolder) {
 	spec, err := json.Marshal(h)
@@ -172,7 +189,7 @@ func succeedFrozen(t *testing.T, h busyHolder) {
 	defer cancel()
 	start := time.Now()
 	for range 3 { // frozen writers may have queued behind the first
-		must(t, write(ctx, 6, func() {}))
+		must(t, write.repeatOnTimeout(ctx, cmp.Or(h.timeout, time.Hour)))
 	}
 	t.Logf("the successor waited %.1f s", time.Since(start).Seconds())
 
@@ -215,6 +232,7 @@ func frozenOnPostgres(t *testing.T, counts ...int) {
 	}
 	for _, call := range callNames {
 		holders["pgxfence."+call] = busyHolder{Client: "pgxfence", DSN: dsn, Call: call}
+		holders["short deadlines after "+call] = busyHolder{Client: "pgxfence", DSN: dsn, Call: call, timeout: time.Second}
 	}
 	frozenWriters(t, admin, holders, counts...)
 	pooler, _, _ := strings.Cut(testserver.NeedPgBouncer(t, p, "transaction").URL(), "?")

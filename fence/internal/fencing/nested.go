@@ -14,7 +14,7 @@ import (
 // deadlock in that.
 //
 // A Write inside a Write on one pool is refused by TakeTurn. In other cases
-// only the server can say whether both transactions use one database: see postgresWaitForOuter
+// only the server can say whether both transactions use one database: see postgresWait
 // and mysqlTransaction. Fencing itself relies on none of this.
 
 // nestedTimeout limits the wait for a transaction that the same goroutine has checked. It is

@@ -2,8 +2,6 @@ package fencing
 
 import (
 	"context"
-	"database/sql"
-	"encoding/hex"
 	"errors"
 	"time"
 
@@ -21,12 +19,12 @@ import (
 // postgresCheckSnapshot locks the row, and fails if the snapshot may miss a sharer's writes. The
 // caller has the advisory key if it can, so that nobody locks the row while xmax is being read.
 const postgresCheckSnapshot = `DO $$ DECLARE
-	args text[] := current_setting('interlock.fence_row');
-	tokens regclass := args[1];
-	resource bytea := decode(args[2], 'hex');
-	token bigint := args[3];
-	waited boolean := args[4];
-	repeats boolean := args[5];
+	args jsonb := current_setting('interlock.fence_wait');
+	tokens regclass := args->>'table';
+	resource bytea := decode(args->>'resource', 'hex');
+	token bigint := args->>'token';
+	waited boolean := args->>'waited' <> '0';
+	repeats boolean := args->>'transferable' = 'false';
 	snapshot txid_snapshot := txid_current_snapshot();
 	later bigint := txid_snapshot_xmax(snapshot);
 	seqscan text := current_setting('enable_seqscan');
@@ -77,13 +75,6 @@ BEGIN
 	RAISE serialization_failure USING MESSAGE = 'could not serialize access: another fenced transaction has ended since this one began; retry the transaction';
 END $$`
 
-// postgresSetRow sets the arguments of postgresCheckSnapshot. Unless the key, $5, is NULL, it
-// tries the advisory locks as postgresTryRaise does. It returns whether the caller must wait.
-const postgresSetRow = `SELECT (set_config('interlock.fence_row', ARRAY[$1::text, $2::text, ($3::bigint)::text,
-	coalesce(CASE WHEN num_nulls(pg_try_advisory_xact_lock_shared(($5)::bigint # nullif(($6)::bigint, 0)), pg_try_advisory_xact_lock(($7)::bigint)) >= 0
-		THEN NOT pg_try_advisory_xact_lock(($5)::bigint) END, false)::text,
-	($4::boolean)::text]::text, true)::text[])[4]::boolean`
-
 // While Shared transactions overlap, postgresCheckSnapshot would fail on every retry. So after it
 // has failed, this process pauses new ones for the resource, until a retry has passed or a time is up.
 var paused expiringSet
@@ -96,25 +87,14 @@ const (
 // errPaused makes WriteShared return its connection, which the retry may need, and wait.
 var errPaused = errors.New("shared transactions are paused for an exclusive one; retry")
 
-// raiseInSnapshot is raiseShown above READ COMMITTED.
-func (r postgresRow) raiseInSnapshot(ctx context.Context, tx Conn, state postgresState) (int64, error) {
-	start := time.Now()
-	key, goroutineKey := sql.NullInt64{Int64: r.key, Valid: state.mayLock}, sql.NullInt64{Int64: r.goroutineKey, Valid: state.show && !r.transferable}
-	var busy bool
-	err := tx.Scan(ctx, &busy, postgresSetRow, r.table, hex.EncodeToString(r.resource), r.token, !r.transferable, key, r.shown, goroutineKey)
-	if err == nil && busy {
-		err = r.wait(ctx, tx, postgresWait)
-	}
+func (r *postgresRow) checkSnapshot(ctx context.Context, tx Conn) error {
+	start, key := time.Now(), callKey{resource: r.resource}
+	err := tx.Exec(ctx, postgresCheckSnapshot)
 	if err == nil {
-		err = tx.Exec(ctx, postgresCheckSnapshot)
-	}
-	if errclass.SQLState(err) == serializationFailure {
+		paused.remove(key)
+	} else if errclass.SQLState(err) == serializationFailure {
 		// The retry may wait as long as this attempt has, for the sharers that queued behind it.
-		paused.add(callKey{resource: string(r.resource)}, min(minPause+2*time.Since(start), maxPause))
+		paused.add(key, min(minPause+2*(r.Waited+time.Since(start)), maxPause))
 	}
-	if err != nil {
-		return 0, err
-	}
-	paused.remove(callKey{resource: string(r.resource)})
-	return Postgres.For(r.table).raise(ctx, tx, r.resource, r.token)
+	return err
 }
