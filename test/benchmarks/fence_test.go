@@ -72,18 +72,19 @@ func sqlWriters(d fence.SQL, db *sql.DB, update string) fencedPool {
 			})
 		}
 	}
-	unfenced := func(ctx context.Context, db *sql.DB, _ string, _ lock.Token, write func(*sql.Tx) error) error {
-		tx, err := db.BeginTx(ctx, nil)
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback()
-		if err := write(tx); err != nil {
-			return err
-		}
-		return tx.Commit()
+	return fencedPool{through(writeUnfenced), through(d.WriteShared), through(d.Write)}
+}
+
+func writeUnfenced(ctx context.Context, db *sql.DB, _ string, _ lock.Token, write func(*sql.Tx) error) error {
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
 	}
-	return fencedPool{through(unfenced), through(d.WriteShared), through(d.Write)}
+	defer tx.Rollback()
+	if err := write(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
 }
 
 func pgxWriters(b *testing.B, url string) fencedPool {

@@ -2,10 +2,12 @@ package fencing
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // The advisory key depends on the table that postgresPrepare finds. To save a round trip, a
@@ -23,6 +25,8 @@ const postgresAsAssumed = `state->>'count' = '1' AND state->>'mayQueue' = 'true'
 // postgresPrepareInTry runs once, and first, because of the try's OFFSET.
 var postgresPrepareInTry = "(" + strings.NewReplacer("$1", "$5", "$2", "$7").Replace(postgresPrepare) + ")::jsonb"
 
+var errCombined = errors.New("combined check failed")
+
 // prepareAndTry is preparePostgres that may also try to lock the row.
 func (t Table) prepareAndTry(ctx context.Context, tx Conn, mode Mode, resource string, token lock.Token) (tables []string, state postgresState, err error) {
 	if mode.Shares() && paused.has(callKey{resource: resource}) {
@@ -33,6 +37,9 @@ func (t Table) prepareAndTry(ctx context.Context, tx Conn, mode Mode, resource s
 	if table, ok := lastResolved.Load(t.Name); ok && takesKey {
 		var result, prepared string
 		if result, prepared, err = newPostgresRow(mode, table.(string), resource, token, idle).try(ctx, tx, &t); err != nil {
+			if strings.HasPrefix(errclass.SQLState(err), "42") { // the class of a missing right or table
+				err = errors.Join(errCombined, err)
+			}
 			lastResolved.Delete(t.Name)
 			return nil, state, err
 		}

@@ -1,0 +1,133 @@
+package benchmarks
+
+import (
+	"context"
+	"database/sql"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redis"
+	"github.com/interlock-go/lock/test/roundtrips"
+)
+
+// BenchmarkOrder measures one caller that locks an article on Redis, reads and updates its stock,
+// commits and releases.
+func BenchmarkOrder(b *testing.B) {
+	for name, level := range map[string]string{"Postgres": "read%20committed", "PostgresRepeatableRead": "repeatable%20read"} {
+		b.Run(name, func(b *testing.B) {
+			measureOrders(b, fence.Postgres, "pgx", behindProxies(b, pgServer(b), chosenRTT)+"&default_transaction_isolation="+level)
+		})
+	}
+	for _, name := range []string{"MySQL", "MariaDB"} {
+		b.Run(name, func(b *testing.B) {
+			m := testserver.NeedMariaDBWith(b, testserver.MariaDBOptions{Stock: true, MySQL: name == "MySQL"})
+			measureOrders(b, fence.MySQL, "mysql", "root@tcp("+behindProxies(b, m.Addrs()[0], chosenRTT)+")/test")
+		})
+	}
+}
+
+const article = "a"
+
+// inventory takes an order in three ways.
+type inventory struct {
+	locker  *lock.FencedLocker
+	dialect fence.SQL
+	db      *sql.DB
+}
+
+var questionMarks = strings.NewReplacer("$1", "?", "$2", "?", "$3", "?")
+
+func (v inventory) bind(query string) string {
+	if v.dialect == fence.MySQL {
+		return questionMarks.Replace(query)
+	}
+	return query
+}
+
+func (v inventory) transact(ctx context.Context, write func(*sql.Tx) error) error {
+	return writeUnfenced(ctx, v.db, article, 0, write)
+}
+
+func (v inventory) deduct(ctx context.Context, locking string) func(*sql.Tx) error {
+	return func(tx *sql.Tx) error {
+		var n int64
+		if err := tx.QueryRowContext(ctx, v.bind("SELECT n FROM stock WHERE sku = $1 "+locking), article).Scan(&n); err != nil {
+			return err
+		}
+		_, err := tx.ExecContext(ctx, v.bind("UPDATE stock SET n = $1 WHERE sku = $2"), n-1, article)
+		return err
+	}
+}
+
+func (v inventory) withRowLock(ctx context.Context) error {
+	return v.transact(ctx, v.deduct(ctx, "FOR UPDATE"))
+}
+
+func (v inventory) withWrite(ctx context.Context) error {
+	return v.locker.Do(ctx, article, func(ctx context.Context, h *lock.FencedHandle) error {
+		return v.dialect.Write(ctx, v.db, article, h.Token(), v.deduct(ctx, ""))
+	})
+}
+
+func (v inventory) withColumn(ctx context.Context) error {
+	return v.locker.Do(ctx, article, func(ctx context.Context, h *lock.FencedHandle) error {
+		return v.transact(ctx, func(tx *sql.Tx) error {
+			var n int64
+			var last lock.Token
+			if err := tx.QueryRowContext(ctx, v.bind("SELECT n, last_token FROM stock WHERE sku = $1 FOR UPDATE"), article).Scan(&n, &last); err != nil {
+				return err
+			}
+			if last > h.Token() {
+				return fence.ErrStale
+			}
+			_, err := tx.ExecContext(ctx, v.bind("UPDATE stock SET n = $1, last_token = $2 WHERE sku = $3"), n-1, h.Token(), article)
+			return err
+		})
+	})
+}
+
+func openInventory(b *testing.B, trips *roundtrips.Counter, d fence.SQL, driver, dsn string) inventory {
+	ctx, db := expect.Context(b), trips.OpenSQL(b, driver, dsn)
+	expect.OK(b, d.Migrate(ctx, db))
+	for _, statement := range []string{
+		"CREATE TABLE stock (sku VARCHAR(40) PRIMARY KEY, n BIGINT NOT NULL, last_token BIGINT)",
+		"INSERT INTO stock VALUES ('" + article + "', 1000000000, NULL)",
+	} {
+		_, err := db.ExecContext(ctx, statement)
+		expect.OK(b, err)
+	}
+	client := goredis.NewClient(&goredis.Options{Addr: behindProxies(b, redisServer(b), chosenRTT), Dialer: trips.Dial})
+	b.Cleanup(func() { _ = client.Close() })
+	locker, err := redis.New(ctx, client, redis.Options{Counter: true})
+	expect.OK(b, err)
+	b.Cleanup(func() { _ = locker.Close() })
+	fenced, err := lock.Fenced(locker, lock.FencingVolatile)
+	expect.OK(b, err)
+	return inventory{fenced, d, db}
+}
+
+func measureOrders(b *testing.B, d fence.SQL, driver, dsn string) {
+	var trips roundtrips.Counter
+	v := openInventory(b, &trips, d, driver, dsn)
+	samples := make(map[string][]float64)
+	for b.Loop() {
+		for name, order := range map[string]func(context.Context) error{"Write": v.withWrite, "column": v.withColumn, "for-update": v.withRowLock} {
+			ctx, start := expect.Context(b), time.Now()
+			trips.Store(0)
+			expect.OK(b, order(ctx))
+			samples[name+"-ms"] = append(samples[name+"-ms"], 1000*time.Since(start).Seconds())
+			samples[name+"-trips"] = append(samples[name+"-trips"], float64(trips.Load()))
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	for unit, values := range samples {
+		b.ReportMetric(median(values), unit)
+	}
+}
