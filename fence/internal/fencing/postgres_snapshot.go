@@ -14,7 +14,7 @@ import (
 //
 // But Postgres records the last transactions that locked a row in its xmax, and forgets one only
 // when another locks the row after its end. So if those had ended before the snapshot, all had.
-// That needs nothing from the sharers, which may be of any release.
+// That needs nothing from the sharers, which may be of any release. VACUUM can clear xmax, though.
 
 // postgresCheckSnapshot locks the row, and fails if the snapshot may miss a sharer's writes. The
 // caller has the advisory key if it can, so that nobody locks the row while xmax is being read.
@@ -33,7 +33,7 @@ const postgresCheckSnapshot = `DO $$ DECLARE
 	locker xid;
 	lockers xid[];
 	id bigint;
-	missed boolean := waited; -- all that is known without xmax, as through a view
+	missed boolean := waited; -- all that is known without xmax, as through a view or after VACUUM
 BEGIN
 	IF EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = tokens AND attname = 'xmax' AND has_column_privilege(attrelid, attnum, 'SELECT')) THEN
 		-- At SERIALIZABLE, reading a missing row or the whole table would conflict with other resources.
@@ -42,8 +42,9 @@ BEGIN
 		PERFORM set_config('enable_seqscan', 'off', true);
 		EXECUTE format('SELECT xmin, xmax FROM %s WHERE resource = $1 AND token <= $2 FOR NO KEY UPDATE', tokens) INTO writer, locker USING resource, token;
 		PERFORM set_config('enable_seqscan', seqscan, true);
-		IF locker IS NULL OR locker = 0 THEN RETURN; END IF;
-
+		IF locker IS NULL THEN RETURN; END IF;
+	END IF;
+	IF locker <> 0 THEN
 		-- xmax is a transaction or a multixact. SQL cannot tell which, so it counts as both.
 		lockers := ARRAY[locker];
 		BEGIN
