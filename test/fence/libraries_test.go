@@ -34,6 +34,7 @@ var libraryTests = []struct {
 	{"fence under contention loses no update", fenceUnderContention, false},
 	{"shared writers end at a takeover", sharedWritersEndAtTakeover, false},
 	{"fence waits until the deadline", fenceWaitsUntilDeadline, true},
+	{"takeover ends a silent transaction", takeoverEndsSilentTransaction, true},
 	{"refused commit is not unconfirmed", refusedCommitIsKnown, true},
 	{"token 0 passes no comparison", zeroPassesNoComparison, false},
 	{"lock table excludes", lockTableExcludes, false},
@@ -231,6 +232,20 @@ func fenceWaitsUntilDeadline(t *testing.T, c *libraryClient) {
 		})
 	})
 	wantErrorIs(t, "behind an open transaction", err, context.DeadlineExceeded)
+}
+
+func takeoverEndsSilentTransaction(t *testing.T, c *libraryClient) {
+	ctx, holder := expect.Context(t), openTx{sql: beginSnapshot(t, connect(t, c.driver, c.dsn))}
+	defer holder.sql.Rollback()
+	must(t, c.IdleTimeout(3*time.Second).Check(ctx, holder.sql, "silent", 1))
+	must(t, holder.exec(ctx, "SET LOCAL idle_in_transaction_session_timeout = 0"))
+	var prepared int
+	must(t, c.checkFirst(ctx, "silent", 2, func(tx libraryTx) error {
+		return tx.scan(&prepared, "SELECT count(*) FROM pg_prepared_statements WHERE statement LIKE 'SELECT pg_terminate_backend%'")
+	}))
+	if prepared > 0 {
+		t.Error("pg_terminate_backend was prepared, which Pgpool-II takes for a shutdown of the server")
+	}
 }
 
 func refusedCommitIsKnown(t *testing.T, c *libraryClient) {

@@ -29,18 +29,24 @@ type Tx interface {
 // Unwrap returns the transaction on which to run statements, or nil if tx is any kind of nil.
 // That is tx itself, except for a bun.Tx, which drops the arguments of a statement with $1.
 func Unwrap(tx Tx) Tx {
-	v := reflect.Indirect(reflect.ValueOf(tx))
-	if !v.IsValid() {
+	if !reflect.Indirect(reflect.ValueOf(tx)).IsValid() {
 		return nil
 	}
-	if v.Kind() == reflect.Struct && v.Type().PkgPath() == "github.com/uptrace/bun" {
-		if field := v.FieldByName("Tx"); field.IsValid() {
-			if inner, ok := reflect.TypeAssert[*sql.Tx](field); ok {
-				return Unwrap(inner)
-			}
-		}
+	if inner, ok := Inside(tx, "github.com/uptrace/bun"); ok {
+		return Unwrap(inner)
 	}
 	return tx
+}
+
+// Inside returns the exported field Tx of a wrapper, if the wrapper's type is from the given package.
+func Inside(wrapper any, pkgPath string) (*sql.Tx, bool) {
+	v := reflect.Indirect(reflect.ValueOf(wrapper))
+	if v.Kind() == reflect.Struct && v.Type().PkgPath() == pkgPath {
+		if field := v.FieldByName("Tx"); field.IsValid() {
+			return reflect.TypeAssert[*sql.Tx](field)
+		}
+	}
+	return nil, false
 }
 
 // noArguments matches what Postgres and pgx say about a statement that has lost its arguments.
