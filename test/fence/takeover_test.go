@@ -49,6 +49,7 @@ func TestTakeover_Postgres(t *testing.T) {
 		})
 	}
 	s.run(t, "spares a backend that has gone on", backendGoesOnBeforeItsEnd)
+	s.run(t, "retry after a timeout", retryAfterTimeoutIsNotNested)
 }
 
 // waitForRow updates a row that an unfenced transaction keeps for 3 s.
@@ -95,4 +96,19 @@ func backendGoesOnBeforeItsEnd(t *testing.T, s sharedServer) {
 		must(t, holder.exec(ctx, "COMMIT AND CHAIN"))
 	}}, t.Name(), 6))
 	must(t, errors.Join(successor.Commit(), holder.exec(ctx, "SELECT pg_sleep(0.1)"), holder.sql.Commit()))
+}
+
+// bun's driver cancels nothing, and another's request can get lost. The first call's backend then still waits.
+func retryAfterTimeoutIsNotNested(t *testing.T, s sharedServer) {
+	holder, ctx := s.open(t, 1, time.Hour), expect.Context(t)
+	s.driver = "pg"
+	successor := s.open(t, 2, time.Hour)
+	must(t, holder["Write"](ctx, t.Name(), 5, func(openTx) error {
+		for range 2 {
+			request, cancel := context.WithTimeout(ctx, 1500*time.Millisecond) // longer than a nested call waits
+			wantErrorIs(t, "Write", successor["Write"](request, t.Name(), 6, writeNothing), context.DeadlineExceeded)
+			cancel()
+		}
+		return nil
+	}))
 }

@@ -40,14 +40,17 @@ const (
 // Each try returns its result, a space, and {state}. See postgresRow.try for the arguments. CASE
 // fixes the order; a condition with num_nulls is never true, and is there for its effects.
 const (
-	postgresShow = `pg_try_advisory_xact_lock(nullif(($4)::bigint, 0)), set_config('interlock.fence_wait', $6::text, true),
+	// postgresShowGoroutine follows the key, because a waiting backend may outlive a call that timed out.
+	postgresShowGoroutine = `WHEN num_nulls(pg_try_advisory_xact_lock(nullif(($4)::bigint, 0))) < 0 THEN NULL`
+
+	postgresShow = `set_config('interlock.fence_wait', $6::text, true),
 		pg_try_advisory_xact_lock_shared(CASE WHEN $5::int > 0 THEN ($3)::bigint # $2::bigint END),
 		pg_try_advisory_xact_lock_shared(` + idleClass + `::bigint << 32 | nullif($5::int, 0))`
 
 	postgresTryRaise = `WITH interlock_try AS (SELECT state, CASE
 		WHEN ({applies}) IS NOT TRUE THEN NULL
 		WHEN num_nulls(` + postgresShow + `) < 0 THEN NULL
-		WHEN NOT pg_try_advisory_xact_lock(nullif(($3)::bigint, 0)) THEN '` + keyBusy + `'
+		WHEN NOT pg_try_advisory_xact_lock(nullif(($3)::bigint, 0)) THEN '` + keyBusy + `' ` + postgresShowGoroutine + `
 		ELSE '` + keyLocked + `' END AS result FROM (SELECT {state} AS state OFFSET 0) prepared
 ), interlock_raised AS (
 	INSERT INTO {table} (resource, token) SELECT $1::bytea, $2::bigint FROM interlock_try
@@ -61,7 +64,7 @@ const (
 	WHEN num_nulls(` + postgresShow + `,
 		set_config('interlock.fence_shared', concat(current_setting('interlock.fence_shared', true), ' ', ($3)::bigint), true)) < 0 THEN NULL
 	WHEN {waiter} THEN '` + rowAwaited + `'
-	WHEN NOT pg_try_advisory_xact_lock_shared(($3)::bigint) THEN '` + keyBusy + `'
+	WHEN NOT pg_try_advisory_xact_lock_shared(($3)::bigint) THEN '` + keyBusy + `' ` + postgresShowGoroutine + `
 	ELSE (SELECT token::text FROM {table} WHERE resource = $1::bytea FOR SHARE)
 END FROM {table} WHERE resource = $1::bytea), '0') END, ' ', state) FROM (SELECT {state} AS state OFFSET 0) prepared`
 )
