@@ -71,6 +71,7 @@ var tests = map[string]func(t *testing.T, d *database){
 	"parallel requests":      parallelRequests,
 	"race":                   race,
 	"raised before the read": raisedBeforeTheRead,
+	"several articles":       orderOfSeveralArticles,
 }
 
 func TestDatabases(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -114,11 +113,7 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 		sqlWriter(t, fence.Postgres.Table("worker.interlock_fence"), admin).refuses(t, 8)
 		exec(t, admin, "REVOKE api FROM worker; UPDATE worker.interlock_fence SET token = 11")
 
-		page, err := os.ReadFile("../../docs/fencing.md")
-		must(t, err)
-		_, merge, _ := strings.Cut(string(page), "To merge the tables")
-		_, merge, _ = strings.Cut(merge, "```sql")
-		merge, _, _ = strings.Cut(merge, "```")
+		merge := strings.ReplaceAll(printed(t, "../../fence/fence.go", `(?s)BEGIN;.*?COMMIT;`), "//", "")
 		exec(t, admin, merge+"CREATE SCHEMA backup; CREATE TABLE backup.interlock_fence AS TABLE interlock_fence")
 		api.refuses(t, 10)
 		must(t, api.raise(t, 12))

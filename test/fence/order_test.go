@@ -1,0 +1,103 @@
+package sqltest
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/memory"
+)
+
+// placeOrder is the recipe in docs/fencing.md.
+func placeOrder(ctx context.Context, inventory *lock.FencedLocker, d fence.SQL, db *sql.DB, order map[string]int) error {
+	skus := slices.Sorted(maps.Keys(order)) // a fixed order prevents deadlocks in the database
+	locks, err := lock.All(ctx, inventory.Unwrap(), skus, lock.WithToken())
+	if err != nil {
+		return err
+	}
+	defer locks.Release(ctx)
+	locked, cancel := locks.Join(ctx) // ends if any of the locks is lost
+	defer cancel()
+
+	first, _ := locks[0].Token()
+	return d.Write(locked, db, skus[0], first, func(tx *sql.Tx) error {
+		for _, h := range locks[1:] {
+			token, _ := h.Token()
+			if err := d.Check(locked, tx, h.Name(), token); err != nil {
+				return err
+			}
+		}
+		for _, sku := range skus { // read only after the last Check
+			var n int
+			if err := tx.QueryRowContext(locked, "SELECT n FROM stock WHERE sku = $1", sku).Scan(&n); err != nil {
+				return err
+			}
+			if n < order[sku] {
+				return fmt.Errorf("%s is sold out", sku)
+			}
+			if _, err := tx.ExecContext(locked, "UPDATE stock SET n = $1 WHERE sku = $2", n-order[sku], sku); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func TestOrder_PageHasTheTestedCode(t *testing.T) {
+	const recipe = `(?ms)^func placeOrder\(.*?^}`
+	if want := printed(t, "order_test.go", recipe); printed(t, fencingPage, recipe) != want {
+		t.Errorf("%s must have:\n%s", fencingPage, want)
+	}
+}
+
+func newInventory(t *testing.T) *lock.FencedLocker {
+	locker, err := lock.New(memory.NewStore())
+	must(t, err)
+	t.Cleanup(func() { _ = locker.Close() })
+	inventory, err := lock.Fenced(locker, lock.FencingVolatile)
+	must(t, err)
+	return inventory
+}
+
+func orderOfSeveralArticles(t *testing.T, d *database) {
+	ctx, db, inventory := expect.Context(t), openForRecipe(t, *d), newInventory(t)
+	large := map[string]int{"a": 1}
+	for i := range 20 { // more than get advisory locks on Postgres
+		sku := fmt.Sprint("b", i)
+		large[sku] = 1
+		exec(t, d.DB, "INSERT INTO stock VALUES ('"+sku+"', 1000)")
+	}
+	orders := []map[string]int{large, {"b9": 1}, {"b9": 1, "a": 1}, {"b1": 1, "b9": 1}}
+	var sold atomic.Int64
+	place := func(order map[string]int) error {
+		err := placeOrder(ctx, inventory, d.SQL, db, order)
+		if err == nil {
+			sold.Add(int64(len(order)))
+		}
+		return err
+	}
+	contend(t, func(i int) error { return place(orders[i]) })
+	wantErrorIs(t, "an empty order", place(nil), lock.ErrInvalid)
+	if err := place(map[string]int{"a": 1, "b9": 1001}); err == nil || err.Error() != "b9 is sold out" {
+		t.Errorf("got %v, want b9 sold out", err)
+	}
+	must(t, d.Raise(ctx, db, "b9", math.MaxInt64))
+	err := place(large)
+	if stale, ok := errors.AsType[*fence.StaleError](err); !ok || stale.Resource != "b9" {
+		t.Errorf("got %v, want the last article to be stale", err)
+	}
+	var gone int64
+	must(t, d.QueryRowContext(ctx, "SELECT SUM(1000 - n) FROM stock").Scan(&gone))
+	if gone != sold.Load() {
+		t.Errorf("%d items were sold, and the stock shows %d", sold.Load(), gone)
+	}
+}
