@@ -76,15 +76,15 @@ const postgresRowWaiter = `EXISTS (SELECT FROM pg_catalog.pg_locks w
 		SELECT pid FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 1 AND granted
 			AND (classid::bigint << 32 | objid::bigint) = ($3)::bigint) END)`
 
-// rowWaiterInterval is the time between two searches for a waiter. Reading pg_locks copies the
+// searchInterval is the time between two searches in pg_locks. Reading it copies the
 // server's whole lock table, which is too slow for every transaction.
-const rowWaiterInterval = 250 * time.Millisecond
+const searchInterval = 250 * time.Millisecond
 
 // lastSearch has the interval of the last search, for each group of keys.
 var lastSearch [16]atomic.Int64
 
 func searchIsDue(key int64) bool {
-	now := time.Now().UnixNano() / int64(rowWaiterInterval)
+	now := time.Now().UnixNano() / int64(searchInterval)
 	return lastSearch[uint64(key)%uint64(len(lastSearch))].Swap(now) != now
 }
 
@@ -110,12 +110,10 @@ type postgresRow struct {
 var processID = rand.Text()
 
 func newPostgresRow(mode Mode, table, resource string, token lock.Token, idle int64) *postgresRow {
-	key := advisoryKey("interlock fence " + table + " " + resource)
 	return &postgresRow{
-		resource: resource, HexResource: hex.EncodeToString([]byte(resource)), Table: table, Token: int64(token), Key: key, Idle: idle,
+		Table: table, resource: resource, HexResource: hex.EncodeToString([]byte(resource)),
+		Token: int64(token), Key: advisoryKey("interlock fence " + table + " " + resource), Idle: idle,
 		Transferable: mode&Transferable != 0, Shared: mode.Shares(), Reads: mode&RaiseOnly == 0,
-		// The sign bit keeps waiters from taking this key for a token.
-		GoroutineKey: key ^ (advisoryKey(fmt.Sprintln(processID, goroutineID(), token)) | math.MinInt64),
 	}
 }
 
@@ -126,6 +124,8 @@ func advisoryKey(text string) int64 {
 
 // try locks the row unless the key is busy. With a Table, it also runs that one's postgresPrepare.
 func (r *postgresRow) try(ctx context.Context, tx Conn, prepare *Table) (result, state string, err error) {
+	// The sign bit keeps waiters from taking this key for a token.
+	r.GoroutineKey = r.Key ^ (advisoryKey(fmt.Sprintln(processID, goroutineID(), r.Token)) | math.MinInt64)
 	setting, err := json.Marshal(r)
 	if err != nil {
 		return "", "", err
@@ -135,20 +135,23 @@ func (r *postgresRow) try(ctx context.Context, tx Conn, prepare *Table) (result,
 		goroutineKey = 0
 	}
 	args := []any{[]byte(r.resource), r.Token, r.Key, goroutineKey, r.Idle, string(setting)}
-	parts := []string{"{table}", r.Table, "{state}", "''::text", "{applies}", "true"}
-	if prepare != nil {
-		args = append(args, prepare.unqualified())
-		parts = []string{"{table}", prepare.Name, "{state}", postgresPrepareInTry, "{applies}", postgresAsAssumed}
-	}
-	query, waiter := postgresTryRaise, "false"
+	query, table, waiter := postgresTryRaise, r.Table, "false"
 	if r.Shared {
 		query = postgresTryShare
 		if !r.mayHaveKey && searchIsDue(r.Key) { // two that share the key would deadlock after rowAwaited
 			waiter = postgresRowWaiter
 		}
 	}
+	setUp, applies := "''::text", "true"
+	if prepare != nil {
+		setUp, applies = postgresPrepareInTry, postgresAsAssumed
+		table, args = prepare.Name, append(args, prepare.unqualified())
+	}
+	for _, part := range [][2]string{{"{waiter}", waiter}, {"{applies}", applies}, {"{state}", setUp}, {"{table}", table}} {
+		query = strings.ReplaceAll(query, part[0], part[1])
+	}
 	var reply string
-	err = tx.Scan(ctx, &reply, strings.NewReplacer(append(parts, "{waiter}", waiter)...).Replace(query), args...)
+	err = tx.Scan(ctx, &reply, query, args...)
 	result, state, _ = strings.Cut(reply, " ")
 	return result, state, err
 }
