@@ -11,15 +11,17 @@ import (
 	"github.com/interlock-go/lock"
 )
 
+func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
+
 func TestTakeTurn(t *testing.T) {
 	// Times are in seconds. The calls arrive in order at time 0, and the idle timeout is 10.
 	type call struct {
 		mode           Mode
 		pool           int
 		token          lock.Token
-		lasts, timeout time.Duration
+		lasts, timeout int
 		open           bool
-		wantWait       time.Duration
+		wantWait       int
 	}
 	for name, calls := range map[string][]call{
 		"exclusive calls run in order": {{lasts: 6}, {mode: RaiseOnly, lasts: 6, wantWait: 6}, {wantWait: 12}},
@@ -41,17 +43,17 @@ func TestTakeTurn(t *testing.T) {
 						ctx, cancel := context.WithCancel(t.Context())
 						defer cancel()
 						if c.timeout > 0 {
-							time.AfterFunc(c.timeout*time.Second, cancel)
+							time.AfterFunc(seconds(c.timeout), cancel)
 						}
 						if c.open {
 							table.NoteOpen("r", c.token)
 						}
 						leave, err := table.TakeTurn(ctx, c.pool, c.mode, "r", c.token)
-						if waited := time.Since(start); waited != c.wantWait*time.Second || !errors.Is(err, ctx.Err()) {
+						if waited := time.Since(start); waited != seconds(c.wantWait) || !errors.Is(err, ctx.Err()) {
 							t.Errorf("call %d returned %v after %v, want %v after %d s", i, err, waited, ctx.Err(), c.wantWait)
 						}
 						if err == nil {
-							time.Sleep(c.lasts * time.Second)
+							time.Sleep(seconds(c.lasts))
 							leave()
 						}
 					})
