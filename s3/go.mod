@@ -12,7 +12,7 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.97.3
 	// service/s3 requires this version.
 	github.com/aws/smithy-go v1.24.2
-	github.com/interlock-go/lock v0.0.0-20261231200546-22f2dccc0580
+	github.com/interlock-go/lock v0.0.0-20261231232501-5a0e4ec50a18
 )
 
 require (

@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20261231200546-22f2dccc0580
+	github.com/interlock-go/lock v0.0.0-20261231232501-5a0e4ec50a18
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
