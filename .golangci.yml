@@ -136,7 +136,7 @@ linters:
         linters: [errchkjson]
       - path: ^examples/ # the same, of a worker
         linters: [errchkjson, errcheck]
-      - path: ^(test|internal/testrig|internal/harness/(child|testserver|nameserver))/ # tests' own tools
+      - path: ^(test|internal/testrig|internal/harness/(child|testserver|nameserver|ports))/ # tests' own tools
         linters: [errcheck, errname, gosec, nilnil, gocritic]
       - path: ^lock\.go$ # package driver documents what is passed on
         linters: [revive]

@@ -191,8 +191,7 @@ func outageIsNotRefusal(_ context.Context, t *T) error {
 	stop()
 
 	holder.free(h)
-	_, err := s.listen(firstIP, s.port)
-	t.must(err)
+	s.listen(firstIP)
 	if _, err := standby.answer(2*opBound, "a standby to take over after an outage"); err != nil {
 		return fmt.Errorf("a standby did not get the lock after connections were reset, refused and closed: %w", markTimeout(err))
 	}

@@ -3,11 +3,13 @@ package conformance
 import (
 	"io"
 	"net"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
+	"github.com/interlock-go/lock/internal/harness/ports"
 )
 
 // hostName is the name by which a child reaches the server. Each check has its own nameserver.
@@ -36,24 +38,19 @@ func (t *T) site(ips ...string) *site {
 	s := &site{t: t, dns: dns}
 	s.server, err = t.runner.serverAddr()
 	t.must(err)
-	for range 10 { // the port may be in use on the second address
-		s.first, err = s.listen(firstIP, "0")
-		t.must(err)
-		_, s.port, _ = net.SplitHostPort(s.first.Addr())
-		if s.second, err = s.listen(secondIP, s.port); err == nil {
-			break
-		}
-	}
+	port, err := ports.Reserve(t.ctx) // checks close a proxy, and nothing else may take its address
 	t.must(err)
+	t.cleanup(func() error { ports.Release(port); return nil })
+	s.port = strconv.Itoa(port)
+	s.first, s.second = s.listen(firstIP), s.listen(secondIP)
 	return s
 }
 
-func (s *site) listen(ip, port string) (*faultproxy.Proxy, error) {
-	p, err := faultproxy.Listen(net.JoinHostPort(ip, port), s.server)
-	if err == nil {
-		s.t.cleanup(func() error { p.Close(); return nil })
-	}
-	return p, err
+func (s *site) listen(ip string) *faultproxy.Proxy {
+	p, err := faultproxy.Listen(net.JoinHostPort(ip, s.port), s.server)
+	s.t.must(err)
+	s.t.cleanup(func() error { p.Close(); return nil })
+	return p
 }
 
 // hangUp listens on the first address like a load balancer without a server: it accepts
@@ -73,7 +70,7 @@ func (s *site) hangUp() (stop func()) {
 		}
 	})
 	stop = func() {
-		_ = l.Close()
+		_ = ports.CloseListener(l)
 		running.Wait()
 	}
 	s.t.cleanup(func() error { stop(); return nil })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/ports"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -76,34 +77,36 @@ type answerLine struct {
 }
 
 func startStore(flaw string) (*conformance.Server, error) {
+	port, err := ports.Reserve(context.Background())
+	if err != nil {
+		return nil, err
+	}
 	s := &store{
-		flaw: flaw, addr: "127.0.0.1:0", entries: make(map[string][]*storeEntry), next: make(map[string]*storeEntry), voids: make(map[string]bool), users: make(map[string]string),
+		flaw: flaw, addr: fmt.Sprint("127.0.0.1:", port), entries: make(map[string][]*storeEntry), next: make(map[string]*storeEntry), voids: make(map[string]bool), users: make(map[string]string),
 		queues: make(map[string][]string), conns: make(map[net.Conn]bool), waited: make(map[string]bool), records: make(map[string]int64),
 		grants: make(map[string]int64),
 	}
 	if err := s.start(); err != nil {
 		return nil, err
 	}
+	stop := func() error {
+		defer ports.Release(port)
+		return s.kill()
+	}
 	return &conformance.Server{
-		URL: "teststore://" + s.addr + "?flaw=" + strings.ReplaceAll(flaw, " ", "%20"), Stop: s.kill,
+		URL: "teststore://" + s.addr + "?flaw=" + strings.ReplaceAll(flaw, " ", "%20"), Stop: stop,
 		Pause: s.pause, Resume: s.resume, Kill: s.kill, Restart: s.start, Steal: s.steal, Residue: s.residue, Login: s.login,
 	}, nil
 }
 
 func (s *store) start() error {
-	var l net.Listener
-	var err error
-	for end := time.Now().Add(5 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		if l, err = net.Listen("tcp", s.addr); err == nil || time.Now().After(end) {
-			break
-		}
-	}
+	l, err := net.Listen("tcp", s.addr)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.listen, s.addr = l, l.Addr().String()
+	s.listen = l
 	go func() {
 		for {
 			c, err := l.Accept()
@@ -135,7 +138,7 @@ func (s *store) kill() error {
 	case "forgets tokens in a crash":
 		s.last = 0
 	}
-	return s.listen.Close()
+	return ports.CloseListener(s.listen)
 }
 
 func (s *store) pause() error {

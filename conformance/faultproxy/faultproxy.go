@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/interlock-go/lock/internal/harness/ports"
 )
 
 // Mode is what the proxy does with connections and their bytes.
@@ -145,7 +147,7 @@ func (p *Proxy) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	p.listener.Close()
+	_ = ports.CloseListener(p.listener)
 	p.Cut()
 	p.running.Wait()
 }
