@@ -20,6 +20,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -92,10 +93,10 @@ var names = nameserver.Install()
 // twoAddresses starts proxies at 127.0.0.2 and 127.0.0.3, and returns the port of both.
 func twoAddresses(t *testing.T, first, second string) (port string) {
 	t.Helper()
-	a, err := faultproxy.Listen("127.0.0.2:0", first)
+	port = testserver.NeedPort(t)
+	a, err := faultproxy.Listen("127.0.0.2:"+port, first)
 	must(t, err)
 	t.Cleanup(a.Close)
-	_, port, _ = net.SplitHostPort(a.Addr())
 	b, err := faultproxy.Listen("127.0.0.3:"+port, second)
 	must(t, err)
 	t.Cleanup(b.Close)

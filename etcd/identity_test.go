@@ -76,7 +76,7 @@ func statusOf(t *testing.T, e *testserver.Etcd) *clientv3.StatusResponse {
 type address struct{ *faultproxy.Proxy }
 
 func addressOf(t *testing.T, m *testserver.Member) *address {
-	p, err := faultproxy.Listen("127.0.0.6:0", m.Addr()) // no outgoing connection takes a port there
+	p, err := faultproxy.Listen("127.0.0.6:"+testserver.NeedPort(t), m.Addr())
 	must(t, err)
 	a := &address{p}
 	t.Cleanup(func() { a.Close() })

@@ -3,7 +3,6 @@ package kubernetes
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -20,6 +19,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -73,11 +73,11 @@ func TestOpen_FirstAddressFails(t *testing.T) {
 	defer broken.Close()
 	dns.Set("example.com", "127.0.0.2", "127.0.0.3")
 	for _, mode := range []faultproxy.Mode{faultproxy.Pass, faultproxy.Blackhole} {
-		first, err := faultproxy.Listen("127.0.0.2:0", broken.Listener.Addr().String())
+		port := testserver.NeedPort(t)
+		first, err := faultproxy.Listen("127.0.0.2:"+port, broken.Listener.Addr().String())
 		must(t, err)
 		t.Cleanup(first.Close)
 		first.SetMode(mode)
-		_, port, _ := net.SplitHostPort(first.Addr())
 		second, err := faultproxy.Listen("127.0.0.3:"+port, m.Listener.Addr().String())
 		must(t, err)
 		t.Cleanup(second.Close)

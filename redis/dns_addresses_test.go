@@ -20,13 +20,12 @@ func nameFor(t *testing.T, name string, servers ...string) (string, []*faultprox
 	t.Helper()
 	var ips []string
 	var proxies []*faultproxy.Proxy
-	port := "0"
+	port := testserver.NeedPort(t)
 	for i, server := range servers {
 		ips = append(ips, fmt.Sprint("127.0.0.", 4+i))
 		p, err := faultproxy.Listen(net.JoinHostPort(ips[i], port), server)
 		must(t, err)
 		t.Cleanup(p.Close)
-		_, port, _ = net.SplitHostPort(p.Addr())
 		proxies = append(proxies, p)
 	}
 	dns.Set(name, ips...)

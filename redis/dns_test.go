@@ -33,10 +33,10 @@ func TestSlowLookup_Long(t *testing.T) {
 func TestRenew_NameHasAReplicaToo(t *testing.T) {
 	t.Parallel()
 	old := startServer(t)
-	first, err := faultproxy.Listen("127.0.0.2:0", old.Addr())
+	port := testserver.NeedPort(t)
+	first, err := faultproxy.Listen("127.0.0.2:"+port, old.Addr())
 	must(t, err)
 	t.Cleanup(first.Close)
-	_, port, _ := net.SplitHostPort(first.Addr())
 	promoted := testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: old.Redis})
 	second, err := faultproxy.Listen("127.0.0.3:"+port, promoted.Addr())
 	must(t, err)

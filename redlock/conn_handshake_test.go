@@ -17,12 +17,11 @@ var dns = nameserver.Install()
 
 func TestOpen_FirstAddressIsAReplica_UsesTheNext(t *testing.T) {
 	t.Parallel()
-	master, port := start(t, 1, testserver.RedisOptions{})[0], "0"
+	master, port := start(t, 1, testserver.RedisOptions{})[0], testserver.NeedPort(t)
 	for ip, server := range map[string]*testserver.Redis{"127.0.0.4": testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: master}), "127.0.0.5": master} {
 		p, err := faultproxy.Listen(net.JoinHostPort(ip, port), server.Addr())
 		must(t, err)
 		t.Cleanup(p.Close)
-		_, port, _ = net.SplitHostPort(p.Addr())
 	}
 	dns.Set("pair.test", "127.0.0.4", "127.0.0.5")
 	_, err := open1(t, urlOf([]string{"pair.test.:" + port}, "quarantine=off")).Acquire(expect.Context(t), "n")

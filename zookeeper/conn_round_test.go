@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 func TestOpen_UntrustedCertificate_RefusedOnlyByAllServers(t *testing.T) {
@@ -18,9 +19,8 @@ func TestOpen_UntrustedCertificate_RefusedOnlyByAllServers(t *testing.T) {
 	untrusted.StartTLS()
 	defer untrusted.Close()
 	addr := untrusted.Listener.Addr().String()
-	down := proxyAt(t, "127.0.0.1:0", addr)
-	down.Close()
-	for want, addrs := range map[error][]string{lock.ErrRefused: {addr}, lock.ErrUnavailable: {addr, down.Addr()}} {
+	down := "127.0.0.1:" + testserver.NeedPort(t)
+	for want, addrs := range map[error][]string{lock.ErrRefused: {addr}, lock.ErrUnavailable: {addr, down}} {
 		if _, err := New(t.Context(), addrs, Options{TLS: new(tls.Config)}); !errors.Is(err, want) {
 			t.Errorf("%d addresses: %v, want %v", len(addrs), err, want)
 		}

@@ -80,7 +80,7 @@ func TestTryAcquire_AddressReused_OneHolder(t *testing.T) {
 			}
 			routes := make(map[string]*faultproxy.Proxy)
 			for i, host := range []string{"a", "b", "c"} {
-				routes[host] = proxyAt(t, "127.0.0.1:0", z.Addrs()[i])
+				routes[host] = proxyAt(t, "127.0.0.1:"+testserver.NeedPort(t), z.Addrs()[i])
 			}
 			var reused atomic.Bool
 			open := func() lock.Locker {
@@ -166,7 +166,7 @@ func TestConfirm_ForeignServerAtRememberedAddress_LockIsKept(t *testing.T) {
 			}
 			return proper
 		}, func(xid, _ int32) []byte { return frame(ints(xid, 0, 1, code)) })
-		route := proxyTo(t, z)
+		route := proxyAt(t, "127.0.0.1:"+testserver.NeedPort(t), z.Addrs()[0])
 		var gone atomic.Bool
 		l := lockerWithLookup(t, []string{"a:1"}, o, func(string) ([]string, error) {
 			if gone.Load() {

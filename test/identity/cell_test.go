@@ -14,6 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -91,7 +92,7 @@ func (c *cell) run(t *testing.T, tc testCase) {
 	}
 	var addrs []string
 	for range 1 + tc.moreAddresses {
-		p := c.listen("127.0.0.6:0", c.ours) // no outgoing connection takes a port there
+		p := c.listen("127.0.0.6:"+testserver.NeedPort(t), c.ours)
 		c.addresses, addrs = append(c.addresses, p), append(addrs, p.Addr())
 	}
 	if c.client == ownClient {

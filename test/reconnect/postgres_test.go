@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/harness/ports"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/postgres"
 	"github.com/interlock-go/lock/sqltable"
@@ -109,7 +110,7 @@ func TestPostgresLogin_RefusedOnlyIfItLasts_Long(t *testing.T) {
 	proxy.Close()
 	resets := resetHandshakes(t, proxy.Addr(), p.Primary.Addr())
 	wantOutages(t, "handshakes are reset", lockers)
-	resets.Close()
+	must(t, ports.CloseListener(resets))
 	p.Exec(t, p.Primary, "ALTER ROLE app CONNECTION LIMIT 0")
 	listen(t, proxy.Addr(), p.Primary.Addr())
 	wantOutages(t, "too many connections", lockers)
