@@ -131,10 +131,11 @@ type link struct {
 	server *server
 
 	mu     sync.Mutex
-	silent [2]time.Time // by direction: until when nothing comes through
-	late   time.Time    // until when some pieces take long
-	broken time.Time    // when its connections last were
-	stale  time.Time    // when the client last gave up a connection that was forgotten
+	extra  time.Duration // is added to the world's latency
+	silent [2]time.Time  // by direction: until when nothing comes through
+	late   time.Time     // until when some pieces take long
+	broken time.Time     // when its connections last were
+	stale  time.Time     // when the client last gave up a connection that was forgotten
 	conns  map[*conn]bool
 }
 
@@ -152,6 +153,7 @@ func (l *link) delay(direction int, data []byte) (way, slack time.Duration) {
 	r := w.random(fmt.Sprintf("%s %s %d %s", l.client.name, l.server.name, direction, data), int(time.Since(w.began)))
 	way = w.latency/2 + time.Duration(r.Int64N(int64(w.latency)))
 	l.mu.Lock()
+	way += l.extra
 	late := time.Now().Before(l.late)
 	l.mu.Unlock()
 	if late && r.IntN(100) < 3 {

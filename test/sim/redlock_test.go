@@ -52,9 +52,13 @@ func TestRedlockToken_ServersAreWiped(t *testing.T) {
 
 // acquire waits for the lock "a". It returns nil after a failure.
 func (c *client) acquire(timeout time.Duration, opts ...lock.Option) *lock.Handle {
-	h, err := c.locker.Acquire(c.alive, "a", append(opts, lock.Owner(c.name), lock.MaxWait(timeout))...)
+	return c.acquireName("a", timeout, opts...)
+}
+
+func (c *client) acquireName(name string, timeout time.Duration, opts ...lock.Option) *lock.Handle {
+	h, err := c.locker.Acquire(c.alive, name, append(opts, lock.Owner(c.name), lock.MaxWait(timeout))...)
 	if err != nil {
-		c.w.fail(RuleReach, "a", "%s: %v", c.name, err)
+		c.w.fail(RuleReach, name, "%s: %v", c.name, err)
 	}
 	return h
 }
