@@ -46,6 +46,17 @@ func (s *session) publishLabel(name string, h *claimState) {
 	s.changeLabel("GET_LOCK(%s, 0)", name, h.label)
 }
 
+var _ label.Reporter = (*session)(nil)
+
+// IsLabelMissing implements [label.Reporter].
+func (s *session) IsLabelMissing(c *driver.Claim) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.locks[lockName(s.prefix, c.Name)]
+	held := h != nil && h.id == c.ID
+	return c.Publish && held && !h.published
+}
+
 // withdrawLabel undoes publishLabel. s.mu is held.
 func (s *session) withdrawLabel(name string, h *claimState) {
 	if h.published {

@@ -79,7 +79,13 @@ func laterLabels(t *testing.T, server *testserver.MariaDB) {
 	if n := pretend(maxPromptLabelLocks); n != maxMariaDBLabelLocks {
 		t.Errorf("labels have %d locks", n)
 	}
+	if !on.IsLabelMissing(c) || on.IsLabelMissing(first) {
+		t.Error("only the leader's label must be reported as missing")
+	}
 	do(t, s, c, driver.Renew, driver.Granted)
+	if on.IsLabelMissing(c) {
+		t.Error("a label that has found room is reported as missing")
+	}
 	expect.Within(t, time.Minute, "the label, once there is room", func() bool {
 		entries, err := s.Inspect(t.Context(), c.Name)
 		must(t, err)

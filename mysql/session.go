@@ -13,6 +13,7 @@ import (
 // always waits for the answer: giving up a statement would close the connection, and end
 // all its locks.
 type session struct {
+	prefix  string
 	began   driver.Instant
 	timeout time.Duration // the silence after which the server ends it
 	mark    string        // the name of a lock that shows others whether the server still has the session
@@ -53,7 +54,7 @@ const (
 func newSession(store *Store, timeout time.Duration) *session {
 	now := driver.Now()
 	s := &session{
-		began: now, timeout: timeout, turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+		prefix: store.prefix, began: now, timeout: timeout, turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		lastSent: now, used: now, busy: true, dialing: true, locks: make(map[string]*claimState), waiters: make(map[string]*waiter),
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())

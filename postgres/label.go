@@ -142,6 +142,15 @@ func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimSt
 // needsLabel is for a claim that asks for one. s.mu is held.
 func (cs *claimState) needsLabel() bool { return cs.phase == claimHeld && !cs.published }
 
+var _ label.Reporter = (*claimState)(nil)
+
+// IsLabelMissing implements [label.Reporter].
+func (cs *claimState) IsLabelMissing(c *driver.Claim) bool {
+	cs.s.mu.Lock()
+	defer cs.s.mu.Unlock()
+	return c.Publish && cs.phase == claimHeld && cs.label == nil
+}
+
 // writeUnlockLabels follows the statements that unlock for states, so that no reader sees a
 // resigning leader without its label. s.mu is held.
 func (s *session) writeUnlockLabels(states []*claimState) {

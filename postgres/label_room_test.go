@@ -1,9 +1,11 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -14,7 +16,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/engine/optional"
 	"github.com/interlock-go/lock/internal/engine/settings"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
 )
 
@@ -58,6 +62,55 @@ func TestLabel_ManyLeaders_AllLeadBesideOtherLocks(t *testing.T) {
 				t.Errorf("%d of 20 other locks were granted", n)
 			}
 		})
+	}
+}
+
+func TestLabel_NoRoom_LeaderWarnsOnce(t *testing.T) {
+	t.Parallel()
+	url := own(t, "max_locks_per_transaction=32", "max_connections=30").URL()
+	owner := lock.Owner(strings.Repeat("o", lock.MaxOwnerLen))
+	expectWarnings := func(want int) {
+		t.Helper()
+		for _, call := range []string{"Run", "Spread", "Run during a move"} {
+			var log bytes.Buffer
+			logger := lock.Logger(slog.New(slog.NewTextHandler(&log, nil)))
+			l, err := lock.Open(t.Context(), url, logger)
+			must(t, err)
+			if call == "Run during a move" {
+				must(t, l.Close())
+				l, err = optional.OpenBoth(t.Context(), url, url+"&prefix=new", logger)
+				must(t, err)
+			}
+			leadTwice(t, l, call == "Spread", owner)
+			must(t, l.Close())
+			if got := strings.Count(log.String(), "cannot show this leader's owner"); got != want {
+				t.Errorf("%s: %d warnings, want %d", call, got, want)
+			}
+		}
+	}
+	expectWarnings(0)
+	takeUpTo(t, openURL(t, url), "other", 10, owner, settings.Publish())
+	expectWarnings(1)
+}
+
+func leadTwice(t *testing.T, l lock.Locker, spread bool, owner lock.Option) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(expect.Context(t))
+	defer cancel()
+	terms := 0
+	work := func(context.Context, leader.Term) error {
+		if terms++; terms == 2 {
+			cancel()
+		}
+		return nil
+	}
+	if spread {
+		must(t, leader.Spread(ctx, l, "g", []string{"n"}, func(ctx context.Context, _ string, term leader.Term) error { return work(ctx, term) }, leader.LockOptions(owner)))
+	} else {
+		must(t, leader.Run(ctx, l, "n", work, leader.LockOptions(owner)))
+	}
+	if terms != 2 {
+		t.Fatalf("%d terms, want 2", terms)
 	}
 }
 
