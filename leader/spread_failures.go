@@ -18,11 +18,12 @@ const (
 
 // health is the record of one worker's calls. The worker writes it, and the balancer reads it.
 type health struct {
-	mu       sync.Mutex
-	began    time.Time // of the running call, or zero
-	failures int       // in a row
-	since    time.Time // the first of them
-	length   time.Duration
+	mu        sync.Mutex
+	began     time.Time // of the running call, or zero
+	failures  int       // in a row
+	since     time.Time // the first of them
+	length    time.Duration
+	succeeded bool // the last call
 }
 
 func (h *health) begin() {
@@ -40,6 +41,7 @@ func (h *health) end(failed bool) bool {
 		h.failures = 0
 	}
 	h.began, h.length = time.Time{}, 0
+	h.succeeded = !failed
 	if !failed {
 		return false
 	}
@@ -52,9 +54,11 @@ func (h *health) end(failed bool) bool {
 	return h.failures >= giveUpFailures && time.Since(h.since) >= giveUpAfter
 }
 
-// isProvenLocked reports whether the running call has lasted much longer than the last that failed.
+// isProvenLocked reports whether the last call has succeeded, or the running one has lasted much
+// longer than the last that failed.
 func (h *health) isProvenLocked() bool {
-	return !h.began.IsZero() && time.Since(h.began) >= max(longestPause, 2*h.length)
+	runsLong := !h.began.IsZero() && time.Since(h.began) >= max(longestPause, 2*h.length)
+	return h.succeeded || runsLong
 }
 
 func (h *health) state() (failures int, proven bool) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -37,6 +38,27 @@ func TestSpread_WorkFails_OnlyItsNameRestarts(t *testing.T) {
 		g.expectEven("the failures", time.Minute, 12, 12+6)
 		if n := g.logged(`name=shard-3 err="no such tenant`); n != 6 {
 			t.Errorf("%d of 6 failures are logged", n)
+		}
+	})
+}
+
+func TestSpread_WorkReturnsNil_NamesStayAndNothingIsLogged(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		var first sync.Map
+		g.work = func(_ context.Context, m *member, name string) error {
+			if was, _ := first.LoadOrStore(name, m); was != m {
+				t.Errorf("%s has moved", name)
+			}
+			time.Sleep(time.Second)
+			return nil
+		}
+		for range 4 {
+			g.join(shards(12))
+		}
+		time.Sleep(2 * time.Minute)
+		if terms := g.newTerms(); terms < 12*10 || g.logged("level=") > 0 {
+			t.Errorf("%d terms, and the log:\n%s", terms, &g.log)
 		}
 	})
 }

@@ -18,6 +18,7 @@ const (
 	ruleStopsFirst  Rule = "work has stopped before its name is released, and before Spread returns"
 	ruleLed         Rule = "every name that a live process lists has a leader"
 	ruleEven        Rule = "shares differ by at most one if the lists agree"
+	ruleLoad        Rule = "a rollout does not pile names on one process"
 	ruleFewestMoves Rule = "as few names move as possible"
 	ruleRest        Rule = "no term ends at rest, or because another has failed"
 	ruleRequests    Rule = "at rest, a process's requests depend only on its own names"
@@ -25,7 +26,8 @@ const (
 
 const (
 	evenWithin            = 5 * time.Second
-	giveUpAfter           = 5 * time.Second // of failures, before a name moves
+	giveUpAfter           = 5 * time.Second  // of failures, before a name moves
+	firstAdmissionPause   = 30 * time.Second // after a single death
 	longestAdmissionPause = 10 * time.Minute
 	anyMoves              = math.MaxInt
 )
@@ -48,6 +50,7 @@ type termLog struct {
 	running []*term
 	last    map[string]*term
 	moves   int // terms, but for those in which a process got a name back after a loss
+	maxLoad int // of one process; 0 for any
 }
 
 func (l *termLog) begin(t *term) {
@@ -71,6 +74,27 @@ func (l *termLog) begin(t *term) {
 		l.moves++
 	}
 	l.running, l.last[t.name] = append(l.running, t), t
+	if l.maxLoad > 0 {
+		l.checkLoadLocked(t.p)
+	}
+}
+
+func (l *termLog) checkLoadLocked(p *process) {
+	load := 0
+	for _, t := range l.running {
+		if t.p == p {
+			load++
+		}
+	}
+	if load > l.maxLoad {
+		l.w.broke(ruleLoad, "", "%s runs %d names, and %d would do", p.name, load, l.maxLoad)
+	}
+}
+
+func (l *termLog) limitLoad(names int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.maxLoad = names
 }
 
 func (t *term) isLost() bool { return errors.Is(t.h.Err(), lock.ErrLost) }
@@ -171,6 +195,7 @@ func (g *spreadGroup) expectSettled(event string, within time.Duration) {
 
 // expectRecovery is expectSettled after deaths or failures, which may put off even shares.
 func (g *spreadGroup) expectRecovery(event string, within time.Duration) {
+	g.hadDeaths = true
 	time.Sleep(within + g.tokenDelay())
 	g.expectLeaders(fmt.Sprint(within, " after ", event), evenWithin)
 	time.Sleep(time.Until(g.avoidedUntil))

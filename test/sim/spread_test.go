@@ -50,6 +50,31 @@ func TestSpread_OutageOnlyDelaysRequests_MovesNothing(t *testing.T) {
 	}
 }
 
+func TestSpread_OneNewProcessDies_FleetKeepsItsCapacity(t *testing.T) {
+	for name, round := range map[string]func(*spreadGroup){
+		"rollback": (*spreadGroup).rollbackRound,
+		"scale-up": func(g *spreadGroup) {
+			p := g.join()
+			time.Sleep(2 * time.Minute)
+			g.kill(p)
+			g.expectSettled("a kill", g.expiry()+evenWithin)
+			g.expectNewcomerAfterKill()
+		},
+	} {
+		w := play(t, func(w *world, t *testing.T) {
+			g := newSpreadGroup(w, t)
+			defer g.stop()
+			g.ttl, g.list = lock.DefaultTTL, shards(0, 60)
+			g.join()
+			g.expectSettled("the start", evenWithin)
+			round(g)
+		}, memoryStores, "", 1)
+		if w.broken != "" {
+			t.Errorf("%s: %s\n%s", name, w.broken, w.told)
+		}
+	}
+}
+
 const (
 	groupName    = "shards"
 	spreadRounds = 6
@@ -73,6 +98,7 @@ type spreadGroup struct {
 	started int
 	exited  sync.WaitGroup
 
+	hadDeaths    bool          // or faults that look like them, so a further death may pause admission for longer
 	avoidedFor   time.Duration // at most, by a process in which a name has failed
 	avoidedUntil time.Time
 
@@ -114,7 +140,7 @@ func runSpread(w *world, t *testing.T) {
 			return
 		}
 		round := oneOf(g.r, g.joinRound, g.leaveRound, g.killRound, g.churnRound, g.outageRound, g.isolationRound, g.rolloutRound, g.failureRound,
-			g.listRound, g.crashLoopRound)
+			g.listRound, g.crashLoopRound, g.rollbackRound)
 		oneOf(g.r, round, round, g.stormRound)()
 	}
 	g.expectRest()
@@ -153,6 +179,14 @@ func (g *spreadGroup) leaveRound() { g.endRound("a leave", evenWithin, 1, g.leav
 func (g *spreadGroup) killRound() {
 	// A name that expires while its process is still counted runs first, and moves again for balance.
 	g.endRound("a kill", g.expiry()+evenWithin, 2, g.kill)
+	g.expectNewcomerAfterKill()
+}
+
+func (g *spreadGroup) expectNewcomerAfterKill() {
+	if !g.hadDeaths {
+		g.join()
+		g.expectSettled("a join that followed a single death", firstAdmissionPause+evenWithin)
+	}
 	g.expectRecovery("a kill", 0)
 }
 
@@ -276,6 +310,33 @@ func (g *spreadGroup) rolloutRound() {
 		time.Sleep(g.upTo(g.ttl))
 		g.leave(old)
 		g.expectSettled("a leave in a rollout", evenWithin)
+	}
+}
+
+// rollbackRound deploys at least five processes, kills the newest, and replaces them all again. The dead one
+// and the first to leave may both be missing for a moment.
+func (g *spreadGroup) rollbackRound() {
+	const processes, mayBeMissing = 5, 2
+	g.replaceAll()
+	g.expectSettled("a deploy", evenWithin)
+	for len(g.live) < processes {
+		g.joinRound()
+	}
+	g.terms.limitLoad(len(g.list)/(len(g.live)-mayBeMissing) + 1)
+	g.kill(g.live[len(g.live)-1]) // the rollback ends its pause, so hadDeaths stays as it is
+	g.expectSettled("a kill after a deploy", g.expiry()+evenWithin)
+	g.join()
+	g.replaceAll()
+	g.expectSettled("a rollback", evenWithin)
+	g.terms.limitLoad(0)
+}
+
+// replaceAll is a rollout with a surge of one that begins with the newest, as on Kubernetes.
+func (g *spreadGroup) replaceAll() {
+	for _, old := range slices.Backward(slices.Clone(g.live)) {
+		g.join()
+		time.Sleep(evenWithin + g.tokenDelay())
+		g.leave(old)
 	}
 }
 
