@@ -38,8 +38,8 @@ records must be on both stores. Doctor never copies them. Lines marked "-" do no
 the exit code. If a job's name is a URL, pass the stores in --url and --second-url.
 
 A missing or low token_base is a problem. Pass the old store in --url, and the new one in
---second-url. With LOCK_SECOND_URL or --config, the first URL counts as the new store if
-it has the higher base.
+--second-url. With LOCK_SECOND_URL or --config, or once step 2 has switched the tokens,
+the first URL counts as the new store if it has the higher base.
 
 With --config, doctor checks every entry and its needs, and exits with the highest code.
 An entry with a second_url is a move, whose jobs are those in copy_records.

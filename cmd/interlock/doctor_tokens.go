@@ -37,6 +37,8 @@ type moveTokens struct {
 	oldFirst bool      // the user has typed the old store first; else the one with the higher base is the new one
 	switched time.Time // when a program last issued the second store's tokens, if any has
 	newBase  int64     // for the second store
+
+	switchedToFirst bool // step 2 has run with the first store as the new one
 }
 
 func checkTokens(ctx context.Context, first, second *examined, typed stores) []moveFinding {
@@ -87,11 +89,30 @@ func (m *moveTokens) readRecords(ctx context.Context, first, second *examined) e
 	if m.switched, err = lastUse(m.second.base); err != nil {
 		return err
 	}
+	if m.switchedToFirst, err = hasMoved(ctx, second, first, m.first.base); err != nil {
+		return err
+	}
 	for ; ; m.newBase += tokenMargin {
 		if used, err := lastUse(m.newBase); used.IsZero() {
 			return err
 		}
 	}
+}
+
+// hasMoved reports whether a move has issued the tokens of its new store, to. It asks the old store
+// if that keeps records: the new one's record may be of an earlier move from a store of the same kind.
+func hasMoved(ctx context.Context, from, to *examined, base int64) (bool, error) {
+	url := from.url
+	if !from.traits.Records {
+		url = to.url
+	}
+	l, err := stores{url: url}.connect(checkup.ReadOnly(ctx), noWarnings)
+	if err != nil {
+		return false, err
+	}
+	defer l.Close()
+	used, err := lastSuccess(ctx, l, optional.MoveRecord(from.traits.Backend, to.traits.Backend, base), attemptTimeout)
+	return !used.IsZero(), err
 }
 
 // sampleToken takes a lock and releases it, since no store shows its next token.
@@ -146,6 +167,9 @@ func (m *moveTokens) judge() moveFinding {
 		f = moveNote(setBase+": its tokens are high enough, but the base tells this move from others", ifFirstIsNew)
 	case lead > -minTokenLead:
 		f = moveProblem("neither store's tokens are safely above the other's", stale, setBase+"; "+ifFirstIsNew)
+	case m.switchedToFirst && m.first.base > m.second.base:
+		f = moveNote("tokens have switched to the first URL, and its token_base suffices",
+			fmt.Sprintf("if the second URL is to be the new store, as in a move back, set token_base=%d in it from step 1 on", m.newBase))
 	case !m.oldFirst && m.first.base > m.second.base:
 		f = moveNote("if the first URL is the new store, its token_base suffices", setBase)
 	default:

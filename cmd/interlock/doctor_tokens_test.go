@@ -22,6 +22,8 @@ func TestJudgeTokens_EachStep_GivesItsAdvice(t *testing.T) {
 		"a small base":           {moveTokens{first: clock, second: tokenSample{1007, 1000}}, 19e14, true, "too small"},
 		"a base for one day":     {moveTokens{first: clock, second: tokenSample{clock.token + day, clock.token + day - 7}}, 19e14, true, "safely"},
 		"step 2":                 {moveTokens{first: based, second: clock}, 21e14, false, "first URL is the new store, its token_base suffices"},
+		"step 2, by flags":       {moveTokens{first: based, second: clock, oldFirst: true, switchedToFirst: true}, 21e14, false, "move back"},
+		"step 1 without base":    {moveTokens{first: clock, second: counter, oldFirst: true, switchedToFirst: true}, 19e14, true, "missing"},
 		"step 2 rolled back":     {moveTokens{first: clock, second: based, switched: time.Now()}, 0, false, "cannot be used alone"},
 		"the next move":          {moveTokens{first: based, second: clock, oldFirst: true}, 21e14, true, "missing"},
 		"the last move's base":   {moveTokens{first: tokenSample{39e14, 21e14}, second: based, oldFirst: true}, 41e14, true, "too small"},

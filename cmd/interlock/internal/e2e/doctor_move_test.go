@@ -51,6 +51,9 @@ func TestDoctor_AdvisedBase_KeepsTokensGrowing(t *testing.T) {
 			}
 			last = token
 		}
+		if out, _, _ := look(t, "doctor", "--url", next, "--second-url", old); !strings.Contains(out, "move back") {
+			t.Errorf("doctor does not recognize step 2:\n%s", out)
+		}
 		old = next
 	}
 }
@@ -81,6 +84,16 @@ func TestMove_ToolsWithTheURLsOfStep2_DoNotSwitchTheTokens(t *testing.T) {
 	if !hasSwitched() || advisedBase() == base {
 		t.Errorf("after a job's lock, doctor does not report the switch, or gives another service %s too", base)
 	}
+}
+
+func TestDoctor_TokensHaveSwitchedToFirstURL_ExitsWithZero(t *testing.T) {
+	t.Parallel()
+	old, third := "file://"+t.TempDir(), "file://"+t.TempDir()
+	next := "file://" + t.TempDir() + "?token_base=4000000000000000"
+	mustPrint(t, exitcode.Findings, "token_base is missing", "doctor", "--url", next, "--second-url", old)
+	mustPrint(t, 0, "", "run", "--url", next, "--second-url", old, "job", "--", "true")
+	mustPrint(t, 0, "move back", "doctor", "--url", next, "--second-url", old)
+	mustPrint(t, exitcode.Findings, "token_base is missing", "doctor", "--url", next, "--second-url", third)
 }
 
 func TestDoctor_MoveWithALimit_NamesIt(t *testing.T) {
