@@ -24,7 +24,7 @@
 //     installs them. Without them their tests are skipped. INTERLOCK_WEED_NONATOMIC is
 //     SeaweedFS 4.09, which Open must refuse.
 //   - INTERLOCK_SERVERS is env, process or container, and leaves only that way.
-//   - INTERLOCK_REQUIRE lists servers (redis, postgres, pgbouncer, etcd,
+//   - INTERLOCK_REQUIRE lists servers (redis, postgres, pgbouncer, pgpool, etcd,
 //     zookeeper, mariadb, or all) without which a test fails, where it would be skipped.
 //   - INTERLOCK_REDIS_IMAGE, INTERLOCK_ETCD_IMAGE, INTERLOCK_ZOOKEEPER_IMAGE and
 //     INTERLOCK_POSTGRES_IMAGE replace the default images. Only storetest pulls an image.
