@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/interlock-go/lock/internal/storekit/configfile"
 )
@@ -20,20 +19,30 @@ import (
 //
 // Write $${ for a literal ${. Any other $ stays, and so does a ${ in a variable's value.
 //
-// Errors match lock.ErrInvalid, and also fs.ErrNotExist if there is no such file. They quote no
-// value of the file or the environment.
+// ${file:/run/secrets/redis} is like a variable whose value is that file, without its last line
+// break. It must be a regular file of at most 64 KB, and not empty. Its path may have variables, and
+// a relative one begins in the config file's directory. A later change of the file has no effect.
+//
+// If the file uses LOCK_URL while LOCK_SECOND_URL is set, at least one entry must take part in that
+// move with a second_url. Under "interlock run", Load can read these two variables only if they have
+// no password, or with --export-url.
+//
+// Errors match lock.ErrInvalid, and also fs.ErrNotExist if there is no file at path. They quote no
+// value of a file or the environment.
 func Load(path string) (Config, error) {
 	file, err := configfile.Read(path)
 	if err != nil {
 		return Config{}, fmt.Errorf("config: %w", err)
 	}
-	getenv := func(name string) (string, error) { return os.Getenv(name), nil }
 	c := Config{Lockers: make(map[string]Entry)}
 	errs := make([]error, len(file.Names))
 	for i, name := range file.Names {
-		c.Lockers[name], errs[i] = file.Entry(name, getenv)
+		c.Lockers[name], errs[i] = file.Entry(name, configfile.Getenv)
 	}
 	if err := errors.Join(errs...); err != nil {
+		return Config{}, fmt.Errorf("config: %w", err)
+	}
+	if err := file.CheckSecondURL(c.Lockers); err != nil {
 		return Config{}, fmt.Errorf("config: %w", err)
 	}
 	return c, nil

@@ -83,7 +83,7 @@ func TestLoad_Mistake_NamesLineAndNoSecret(t *testing.T) {
 		{yamlConfig + "  ttl: 10s\n", "line 6"}, // taken for an entry named ttl
 		{yamlConfig + "reports:\n  url: memory://b\n", `unknown key "reports"`},
 		{yamlConfig + "    reports:\n      url: memory://b\n", `unknown key "reports"`},
-		{yamlConfig + "x-note: a\n", `unknown key "x-note"`},
+		{yamlConfig + "    x-note: a\n", `unknown key "x-note"`},
 		{yamlConfig + yamlConfig, `repeated key "lockers"`},
 		{yamlConfig + "---\n" + yamlConfig, "line 6: text after the end"},
 		{strings.Replace(yamlConfig, "lockers", "locker", 1), `unknown key "locker": did you mean "lockers"?`},

@@ -134,32 +134,27 @@ func configuredStores(cmd *cobra.Command, urlArgs ...string) (stores, error) {
 	if err != nil {
 		return stores{}, err
 	}
-	if url, _ := environ.Reveal("LOCK_URL"); !s.includes(url) {
+	if url, _ := environ.Reveal("LOCK_URL"); !configfile.Includes(url, s.url, s.second) {
 		report.New(report.Options{JSON: cmd.Flag("json").Value.String() == "true"}).Warn("unused-url",
 			"warning: LOCK_URL is ignored, and differs from the URL of "+s.entry.label()+": an interlock without --config uses other locks")
 	}
-	return s, s.checkSecondVariable()
+	if !configfile.IsSecondFromEntry() {
+		return s, s.checkSecondVariable()
+	}
+	return s, chosen.file.CheckSecondURL(map[string]config.Entry{s.entry.name: {URL: config.Secret(s.url), SecondURL: config.Secret(s.second)}})
 }
 
 // checkSecondVariable refuses a LOCK_SECOND_URL that the entry lacks: one store too few admits a
 // second holder.
 func (s stores) checkSecondVariable() error {
-	if environ.IsSecondFromEntry() {
+	if configfile.IsSecondFromEntry() { // it says nothing about other entries
 		return nil
 	}
 	url, err := environ.Reveal("LOCK_SECOND_URL")
-	if err == nil && s.includes(url) {
+	if err == nil && configfile.Includes(url, s.url, s.second) {
 		return nil
 	}
 	return cmp.Or(err, fmt.Errorf("LOCK_SECOND_URL names a store that %s does not have: put it in the entry's second_url, or leave the variable empty", s.entry.label()))
-}
-
-// includes reports whether url is empty, or one of the URLs, to which the file may have added parameters.
-func (s stores) includes(url string) bool {
-	url = driver.TrimURL(url)
-	return url == "" || slices.ContainsFunc([]string{s.url, s.second}, func(own string) bool {
-		return own == url || strings.HasPrefix(own, url+"?") || strings.HasPrefix(own, url+"&")
-	})
 }
 
 // checkEntry checks the entry's needs for a command that then uses its stores one by one.

@@ -2,7 +2,7 @@
 //
 //   - Read checks the syntax and the keys of the whole file: a misplaced key may be another
 //     entry's second_url.
-//   - Entry reads the values of one entry, so a job needs only that entry's variables.
+//   - Entry reads the values of one entry, so a job needs only that entry's variables and files.
 //   - No error quotes a value, since any of them may be a misplaced password.
 //
 //nolint:staticcheck // package config imports this one, so its types have their deprecated names
@@ -12,9 +12,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -31,8 +30,9 @@ import (
 type File struct {
 	Names []string // of the entries, in the file's order
 
-	path    string
-	entries map[string][]member
+	path        string
+	entries     map[string][]member
+	usesLockURL map[string]bool // the entries for which Entry has read that variable
 }
 
 // fieldsOf returns pointers to the fields of e, by key.
@@ -51,12 +51,7 @@ func Read(path string) (*File, error) {
 	if strings.Contains(path, "://") {
 		return nil, fmt.Errorf("%w: expected the path of a file, not a URL or the file's text", lock.ErrInvalid)
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
-	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
+	data, err := readAtMost(path, maxFileSize+1)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
 	}
@@ -64,7 +59,7 @@ func Read(path string) (*File, error) {
 }
 
 func parse(path string, data []byte) (*File, error) {
-	f := &File{path: path, entries: make(map[string][]member)}
+	f := &File{path: path, entries: make(map[string][]member), usesLockURL: make(map[string]bool)}
 	lockers, err := findLockers(data)
 	if err != nil {
 		return nil, f.invalid(err)
@@ -93,7 +88,7 @@ func findLockers(data []byte) (lockers []member, _ error) {
 	}
 	for _, m := range top {
 		switch {
-		case strings.HasPrefix(m.key.Value, "x-") && m.value.Anchor != "": // as in Docker Compose
+		case strings.HasPrefix(m.key.Value, "x-"): // as in Docker Compose
 		case m.key.Value != "lockers":
 			return nil, m.unknown("lockers")
 		case !isNull(m.value):
@@ -142,8 +137,14 @@ func (f *File) Entry(name string, env Env) (lock.LockerConfig, error) {
 	var e lock.LockerConfig
 	var mistakes []error
 	fields := fieldsOf(&e)
+	src := source{dir: filepath.Dir(f.path), env: func(variable string) (string, error) {
+		if variable == "LOCK_URL" {
+			f.usesLockURL[name] = true
+		}
+		return env(variable)
+	}}
 	for _, m := range f.entries[name] {
-		if err := env.decode(m.value, fields[m.key.Value]); err != nil {
+		if err := src.decode(m.value, fields[m.key.Value]); err != nil {
 			mistakes = append(mistakes, errorAt(m.key, "locker %q: %s: %w", name, m.key.Value, err))
 		} else if m.key.Value == "ttls" && slices.ContainsFunc(textlist.Items(e.TTLs), isNoDuration) {
 			mistakes = append(mistakes, errorAt(m.key, "locker %q: ttls: expected durations with a unit, such as 30s, 5m or 24h", name))
@@ -158,11 +159,11 @@ func isNoDuration(text string) bool {
 }
 
 // decode sets a field. An empty value is the same as a missing key.
-func (env Env) decode(n *yaml.Node, field any) error {
+func (src source) decode(n *yaml.Node, field any) error {
 	if list, ok := field.(*textlist.List); ok {
-		return env.decodeList(n, list)
+		return src.decodeList(n, list)
 	}
-	text, err := env.text(n)
+	text, err := src.text(n)
 	if err != nil || text == "" {
 		return err
 	}
@@ -188,7 +189,7 @@ func (env Env) decode(n *yaml.Node, field any) error {
 	return nil
 }
 
-func (env Env) decodeList(n *yaml.Node, list *textlist.List) (err error) {
+func (src source) decodeList(n *yaml.Node, list *textlist.List) (err error) {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
@@ -197,7 +198,7 @@ func (env Env) decodeList(n *yaml.Node, list *textlist.List) (err error) {
 		return fmt.Errorf("more than %d items: write them as one text, separated by commas", len(list))
 	}
 	for i, item := range items {
-		list[i], err = env.text(resolve(item))
+		list[i], err = src.text(resolve(item))
 		if err != nil {
 			return err
 		}
@@ -205,13 +206,13 @@ func (env Env) decodeList(n *yaml.Node, list *textlist.List) (err error) {
 	return nil
 }
 
-func (env Env) text(n *yaml.Node) (string, error) {
+func (src source) text(n *yaml.Node) (string, error) {
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		return "", errors.New("expected a single value")
 	case isNull(n):
 		return "", nil
 	}
-	text, err := env.expand(n.Value)
+	text, err := src.expand(n.Value)
 	return strings.TrimSpace(text), err
 }

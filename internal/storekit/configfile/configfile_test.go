@@ -48,7 +48,7 @@ func TestExpand(t *testing.T) {
 		{"${NO:-{a}}", "{a}"},
 		{"${AGAIN} $V $$ $${V} $", "${V} $V $$ ${V} $"},
 	} {
-		if got, err := env.expand(c[0]); got != c[1] || err != nil {
+		if got, err := (source{env: env}).expand(c[0]); got != c[1] || err != nil {
 			t.Errorf("%s: got %s, %v; want %s", c[0], got, err, c[1])
 		}
 	}
@@ -68,7 +68,7 @@ func FuzzExpand_AnyPassword(f *testing.F) {
 			return
 		}
 		for _, address := range []string{"h", "a:1,[::1]:2/db", "tcp(h:1)/db", "unix(/run/s)/db", "%2Frun%2Fs", "/run/s"} {
-			text, err := envOf(map[string]string{"P": password, "A": address}).expand("s://${P}:${P}@${A}?password=${P}&b=c")
+			text, err := source{env: envOf(map[string]string{"P": password, "A": address})}.expand("s://${P}:${P}@${A}?password=${P}&b=c")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -11,24 +11,30 @@ import (
 // Env returns the value of a variable, or "".
 type Env func(name string) (string, error)
 
+// source is where variables get their values.
+type source struct {
+	env Env
+	dir string // of the config file
+}
+
 // maxVariables limits the variables in one value, and so the work of replacing them.
 const maxVariables = 64
 
 var (
 	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
-	errVariable  = errors.New("malformed variable: write ${NAME} or ${NAME:-default}, or $${ for a literal ${")
+	errVariable  = errors.New("malformed variable: write ${NAME}, ${NAME:-default} or ${file:/path}, or $${ for a literal ${")
 )
 
 // expand replaces the variables in text. In a URL, it escapes those in the user, the password and
 // the parameters' values. The '@' or '=' that marks these must stand in the file.
-func (env Env) expand(text string) (string, error) {
+func (src source) expand(text string) (string, error) {
 	literals, variables, err := split(text)
 	if err != nil {
 		return "", err
 	}
 	result := literals[0]
 	for i, variable := range variables {
-		value, err := env.lookUp(variable)
+		value, err := src.lookUp(variable)
 		if err != nil {
 			return "", err
 		}
@@ -60,18 +66,21 @@ func withSeparator(base, params string) string {
 	return "?" + params[1:]
 }
 
-// lookUp takes NAME or NAME:-default.
-func (env Env) lookUp(variable string) (string, error) {
+// lookUp takes NAME, NAME:-default or file:PATH.
+func (src source) lookUp(variable string) (string, error) {
 	name, fallback, hasDefault := strings.Cut(variable, ":-")
+	if strings.HasPrefix(name, "file:") && name != "file:" {
+		return src.readFile(strings.TrimPrefix(variable, "file:"))
+	}
 	if !variableName.MatchString(name) {
 		return "", errVariable
 	}
-	value, err := env(name)
+	value, err := src.env(name)
 	switch {
 	case err != nil, value != "":
 		return value, err
 	case hasDefault:
-		return env.expand(fallback)
+		return src.expand(fallback)
 	}
 	return "", fmt.Errorf("the variable %s is unset or empty: set it, or write ${%[1]s:-default}", name)
 }

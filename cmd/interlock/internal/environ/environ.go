@@ -18,21 +18,22 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/configfile"
 )
 
 const (
 	secondURLEnv   = "LOCK_SECOND_URL"
 	parentURLEnv   = "INTERLOCK_PARENT_URL"
 	parentKeyEnv   = "INTERLOCK_PARENT_KEY_FILE"
-	hiddenURLEnv   = "INTERLOCK_URL_HIDDEN"       // set if parentURLEnv stands for LOCK_URL
-	entrySecondEnv = "INTERLOCK_ENTRY_SECOND_URL" // repeats a LOCK_SECOND_URL that comes from --config
-	unusedURLEnv   = "INTERLOCK_URL_UNUSED"       // set if LOCK_URL is not the store of --config
+	hiddenURLEnv   = configfile.HiddenURLEnv // set if parentURLEnv stands for LOCK_URL
+	entrySecondEnv = configfile.EntrySecondEnv
+	unusedURLEnv   = "INTERLOCK_URL_UNUSED" // set if LOCK_URL is not the store of --config
 )
 
 // hiddenSecond begins a LOCK_SECOND_URL that is encrypted. The ciphertext, a slash and the
 // key's file follow. Were the variable removed, a program that reads it would use one store
 // without an error. Versions that know no second store pass it on unchanged.
-const hiddenSecond = "hidden-without-export-url://"
+const hiddenSecond = configfile.HiddenSecond
 
 // Stores are the stores that a run passes on.
 type Stores struct {
@@ -106,7 +107,7 @@ func (s Stores) secondVariables() (env []string, cleanup func()) {
 		text, path, cleanup = encrypt(url)
 		url = hiddenSecond + text + "/" + path
 	}
-	if url != "" && (fromEntry || IsSecondFromEntry()) {
+	if url != "" && (fromEntry || configfile.IsSecondFromEntry()) {
 		env = append(env, entrySecondEnv+"="+url)
 	}
 	return append(env, secondURLEnv+"="+url), cleanup
@@ -145,13 +146,6 @@ func Reveal(name string) (string, error) {
 		return ParentURL()
 	}
 	return RevealSecond(value)
-}
-
-// IsSecondFromEntry reports whether an enclosing run has set LOCK_SECOND_URL from its --config.
-// The variable then says nothing about other entries.
-func IsSecondFromEntry() bool {
-	url := os.Getenv(secondURLEnv)
-	return url != "" && url == os.Getenv(entrySecondEnv)
 }
 
 // IsURLUnused reports whether the --config of an enclosing run names another store than LOCK_URL.
