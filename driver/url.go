@@ -63,6 +63,9 @@ func (u *URL) inner() *hiddenPart {
 func ParseURL(s string) (*URL, error) {
 	u, err := parseURL(s)
 	if err != nil {
+		if strings.Contains(s, "${") {
+			err = fmt.Errorf("%w; it may have an unreplaced variable, which only config.Load and --config replace", err)
+		}
 		return nil, fmt.Errorf("%w: URL: %w", ErrInvalid, err)
 	}
 	return u, nil

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	errNoConfig = errors.New("not in a pod with a service account token, and no kubeconfig found: set KUBECONFIG, or add ?kubeconfig=PATH")
+	errNoConfig = errors.New("not in a pod with a service account token, and no kubeconfig found: set KUBECONFIG, or add the URL parameter kubeconfig=PATH")
 	errNoDate   = fmt.Errorf("%w: the reply has no Date header, by which locks expire: connect without the proxy that removes it", lock.ErrUnsupported)
 )
 

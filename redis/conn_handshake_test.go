@@ -25,8 +25,8 @@ func TestMisdirected(t *testing.T) {
 		what, url string
 		says      []string
 	}{
-		{"a Sentinel for a server", "redis://" + sentinel, []string{"is a Sentinel", "?sentinel=NAME"}},
-		{"a Sentinel for a Cluster", "redis://" + sentinel + "?cluster=true", []string{"is a Sentinel", "?sentinel=NAME"}},
+		{"a Sentinel for a server", "redis://" + sentinel, []string{"is a Sentinel", "parameter sentinel=NAME"}},
+		{"a Sentinel for a Cluster", "redis://" + sentinel + "?cluster=true", []string{"is a Sentinel", "parameter sentinel=NAME"}},
 		{"a server for a Sentinel", "redis://" + plain.Addr() + "?sentinel=main", []string{"not a Sentinel", "26379"}},
 		{"a server for a Cluster", "redis://" + plain.Addr() + "?cluster=true", []string{"not a Cluster"}},
 		{"a replica", replica.URL(), []string{"is a replica", "master"}},

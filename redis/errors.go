@@ -30,4 +30,4 @@ func diagnose(ctx context.Context, client goredis.UniversalClient, err error) er
 	return err
 }
 
-var errClusterNode = fmt.Errorf("%w: server is a Cluster node: add ?cluster=true to the URL, or use a ClusterClient", driver.ErrUnsupported)
+var errClusterNode = fmt.Errorf("%w: server is a Cluster node: add the URL parameter cluster=true, or use a ClusterClient", driver.ErrUnsupported)

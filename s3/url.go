@@ -47,7 +47,7 @@ func bucketFromURL(ctx context.Context, u *driver.URL) (*bucket, error) {
 	if len(u.Hosts) == 1 && bucketName.MatchString(u.Hosts[0]) {
 		o.Bucket = u.Hosts[0]
 	} else {
-		u.Mistake("expected s3://bucket/folder; a server's address goes into ?endpoint=https://host:port")
+		u.Mistake("expected s3://bucket/folder; a server's address goes into the parameter endpoint=https://host:port")
 	}
 	endpoint, region, pathStyle := readEndpoint(u, s), u.Str(s.Name("region"), ""), u.Bool("path_style", !s.Off("path_style"))
 	if s.Has("endpoint") && !isEndpoint(endpoint) { // an unfilled variable must not select Amazon
@@ -86,7 +86,7 @@ func bucketFromURL(ctx context.Context, u *driver.URL) (*bucket, error) {
 	case aws.ToString(client.BaseEndpoint) != "":
 		client.Region, client.UsePathStyle = cmp.Or(client.Region, "us-east-1"), pathStyle
 	case client.Region == "":
-		return nil, fmt.Errorf("%w: no region: add ?region=NAME or set AWS_REGION; for another server than Amazon's, add ?endpoint=https://host:port", lock.ErrInvalid)
+		return nil, fmt.Errorf("%w: no region: add the URL parameter region=NAME or set AWS_REGION; for another server than Amazon's, add endpoint=https://host:port", lock.ErrInvalid)
 	default:
 		client.UsePathStyle = pathStyle && s.Has("path_style")
 	}

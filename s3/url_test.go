@@ -26,7 +26,7 @@ func TestURL_Mistakes(t *testing.T) {
 	const closed = "endpoint=http://127.0.0.1:1"
 	for url, says := range map[string]string{
 		"s3://?" + closed:                                      "expected s3://bucket/folder",
-		"s3://127.0.0.1:9000/shop":                             "?endpoint=",
+		"s3://127.0.0.1:9000/shop":                             "parameter endpoint=",
 		"s3://a,b?" + closed:                                   "expected s3://bucket/folder",
 		"s3://key@shop?" + closed:                              "ACCESS_KEY:SECRET",
 		"s3://:S3CR3T@shop?" + closed:                          "ACCESS_KEY:SECRET",

@@ -27,15 +27,15 @@ effect on locks and a fix. It changes nothing, but on S3 it writes and deletes a
 test object.
 
 Problems marked "!" can break mutual exclusion or make locks unavailable. Lines marked
-"?" are checks prevented by a missing permission or a server setting; they do not affect
-the exit code.
+"?" are checks prevented by a missing permission or a server setting, and lines marked "-"
+are notes. Neither affects the exit code.
 
 With --second-url or LOCK_SECOND_URL, doctor checks a move: each store, whether they work
 together, what each lacks compared with the other, and the token base. To see the tokens,
 it briefly takes the lock "interlock-doctor" on each store, which may create a table or
 prefix as any program's first lock would. Arguments are then the names of jobs, whose
-records must be on both stores. Doctor never copies them. Lines marked "-" do not affect
-the exit code. If a job's name is a URL, pass the stores in --url and --second-url.
+records must be on both stores. Doctor never copies them. If a job's name is a URL,
+pass the stores in --url and --second-url.
 
 A missing or low token_base is a problem. Pass the old store in --url, and the new one in
 --second-url. With LOCK_SECOND_URL or --config, or once step 2 has switched the tokens,
@@ -187,7 +187,7 @@ func examine(ctx context.Context, cmd *cobra.Command, e *examined, asJSON bool) 
 }
 
 func hasProblem(all []checkup.Finding) bool {
-	return slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Unchecked })
+	return slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Unchecked && !f.Note })
 }
 
 func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err error) {
@@ -211,11 +211,12 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	}
 	e.scheme = u.Scheme
 	opts := lockerOptions(u)
+	all = checkup.URL(e.url)
 	s, err := open.Open(checkup.ReadOnly(ctx), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
-		return []checkup.Finding{{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}}, nil
+		return append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}), nil
 	} else if err != nil {
-		return nil, err
+		return all, err
 	}
 	e.traits = s.Traits()
 	if l, err := lock.New(s, opts...); err != nil {
@@ -224,7 +225,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	} else {
 		defer l.Close()
 		if e.entry != nil {
-			all = e.entry.unmetNeeds(l)
+			all = append(all, e.entry.unmetNeeds(l)...)
 		}
 	}
 	patient, ok := s.(checkup.Patient)
@@ -237,7 +238,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 
 // lockerOptions reads the parameters of u that must fit the store's limits.
 func lockerOptions(u *driver.URL) []lock.SetupOption {
-	opts := []lock.SetupOption{lock.Logger(report.Text().Logger())}
+	opts := []lock.SetupOption{lock.Logger(report.New(report.Options{Quiet: true}).Logger())} // the findings have the notes
 	for name, option := range map[string]func(time.Duration) lock.Option{
 		"ttl": lock.TTL, "grace": lock.Grace, "min_hold": lock.MinHold, "max_hold": lock.MaxHold,
 	} {
@@ -266,12 +267,13 @@ func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSO
 		return nil
 	}
 	var b strings.Builder
+	onlyNotes := !slices.ContainsFunc(all, func(f checkup.Finding) bool { return !f.Note })
 	switch {
 	case len(all) == 0 && whole && e.scheme == "memory":
 		fmt.Fprintf(&b, "%s: no problems found, but %s\n", e.heading(), memoryLimit)
 	case len(all) == 0 && whole && e.scheme == "file":
 		fmt.Fprintf(&b, "%s: no problems found, but its locks exclude no other host\n", e.heading())
-	case len(all) == 0 && whole:
+	case onlyNotes && whole:
 		fmt.Fprintf(&b, "%s: no problems found\n", e.heading())
 	case whole && !hasProblem(all):
 		fmt.Fprintf(&b, "%s: no problems found, but some checks were skipped\n", e.heading())
@@ -287,9 +289,12 @@ func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSO
 
 func findingText(f checkup.Finding) string {
 	mark := " "
-	if f.Unchecked {
+	switch {
+	case f.Unchecked:
 		mark = "? not checked:"
-	} else if f.Grave {
+	case f.Note:
+		mark = "- note:"
+	case f.Grave:
 		mark = "!"
 	}
 	return fmt.Sprintf("%s %s\n    why: %s\n    fix: %s\n", mark, f.What, f.Why, f.Mend)

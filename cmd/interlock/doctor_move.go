@@ -29,12 +29,11 @@ import (
 type moveFinding struct {
 	checkup.Finding
 
-	Note      bool  `json:"note,omitempty"`
 	TokenBase int64 `json:"token_base,omitempty"` // for the second URL, if that is the new store
 }
 
 func moveNote(what, mend string) moveFinding {
-	return moveFinding{Finding: checkup.Finding{What: what, Mend: mend}, Note: true}
+	return moveFinding{Finding: checkup.Finding{What: what, Mend: mend, Note: true}}
 }
 
 func moveProblem(what, why, mend string) moveFinding {

@@ -134,7 +134,7 @@ func demo(ctx context.Context, out io.Writer, lockURL, stockURL string, ways []w
 	}
 	fmt.Fprintf(out, "\nThis proves: a lock alone sold %d that were not there, for a stopped seller cannot know that its lock has run out;\n", results["lock"].lost())
 	if g.Fencing == lock.FencingNone {
-		fmt.Fprintf(out, "against that only fencing tokens help. There are none from %s here; a Redis gives them with ?fencing=counter.\n", g.Backend)
+		fmt.Fprintf(out, "against that only fencing tokens help. There are none from %s here; a Redis gives them with fencing=counter in its URL.\n", g.Backend)
 	} else {
 		fmt.Fprintf(out, "with a fencing token the storage refused its late writes, %d of them, and every sale counts.\n", results["fence"].refused)
 	}

@@ -5,6 +5,7 @@ package checkup
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 )
 
@@ -17,6 +18,8 @@ type Finding struct {
 
 	// Unchecked marks a check that could not be made, although the server is reachable.
 	Unchecked bool `json:"unchecked,omitempty"`
+	// Note marks what may well be harmless. It does not affect doctor's exit code.
+	Note bool `json:"note,omitempty"`
 }
 
 // Unchecked reports a check that a missing permission or a server setting prevented. mend
@@ -35,10 +38,18 @@ func WeakTLS(what, mend string) []Finding {
 func Warnings(findings []Finding) []string {
 	var all []string
 	for _, f := range findings {
+		if f.Note {
+			f.What = noteLabel + f.What + ", so " + f.Why
+		}
 		all = append(all, f.What+": "+f.Mend)
 	}
 	return all
 }
+
+const noteLabel = "note: "
+
+// IsNote reports whether one of Warnings is only a note. Its store's name may stand before it.
+func IsNote(warning string) bool { return strings.Contains(": "+warning, ": "+noteLabel) }
 
 // ErrReplica is in the error of an Open that has reached a replica. An open store treats that as an
 // outage, but doctor reports it as a finding.
@@ -69,7 +80,7 @@ func Slow(trip, ttl time.Duration) []Finding {
 	return []Finding{{
 		What: "a round trip to the server takes " + trip.Round(time.Millisecond).String(),
 		Why:  "a lock with a TTL of " + ttl.String() + " can expire after a few slow renewals",
-		Mend: "move the client closer to the server, or raise the TTL: ?ttl=" + (60 * trip).Round(time.Second).String(),
+		Mend: "move the client closer to the server, or raise the TTL in the URL: ttl=" + (60 * trip).Round(time.Second).String(),
 	}}
 }
 

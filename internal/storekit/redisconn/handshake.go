@@ -60,7 +60,7 @@ type evictionError struct{ policy string }
 
 func (e *evictionError) Error() string {
 	return driver.ErrUnsupported.Error() + ": the server's maxmemory-policy is " + e.policy +
-		", which can evict held locks: set noeviction, or accept the risk with AllowEviction (?eviction=allow)"
+		", which can evict held locks: set noeviction, or accept the risk with AllowEviction (eviction=allow in the URL)"
 }
 
 func (e *evictionError) Is(target error) bool { return target == driver.ErrUnsupported }

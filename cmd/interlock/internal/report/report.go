@@ -27,12 +27,13 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
 // Options are the flags that affect messages.
 type Options struct {
 	JSON  bool
-	Quiet bool // do not report that the lock is held
+	Quiet bool // do not report that the lock is held, nor the store's notes
 }
 
 // Reporter writes messages. Its fields may be changed only before the first one.
@@ -86,16 +87,17 @@ func (r *Reporter) Logger() *slog.Logger {
 	if r.log != nil {
 		return r.log
 	}
-	return slog.New(warningHandler{slog.DiscardHandler, r.Warnings, r.outages, &r.lastError})
+	return slog.New(warningHandler{slog.DiscardHandler, r.Warnings, r.outages, &r.lastError, r.quiet})
 }
 
-// warningHandler prints a Locker's warnings about its store. It drops those about one
+// warningHandler prints a Locker's warnings and notes about its store. It drops those about one
 // lock, whose outcome the command reports itself.
 type warningHandler struct {
 	slog.Handler
 	w         io.Writer
 	outages   chan<- struct{}
 	lastError *atomic.Pointer[string]
+	quiet     bool
 }
 
 func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
@@ -113,10 +115,13 @@ func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 			parts = append(parts, a.Value.String())
 		}
 	}
-	if record.Level < slog.LevelWarn {
+	text := format.OneLine(strings.Join(parts, ": "))
+	if record.Level >= slog.LevelWarn {
+		text = "warning: " + text
+	} else if h.quiet || !checkup.IsNote(text) {
 		return nil
 	}
-	_, err := fmt.Fprintln(h.w, "interlock: warning: "+format.OneLine(strings.Join(parts, ": ")))
+	_, err := fmt.Fprintln(h.w, "interlock: "+text)
 	return err
 }
 

@@ -1,0 +1,30 @@
+package urlparam
+
+import (
+	"regexp"
+	"strings"
+	"sync"
+)
+
+// IsKnown reports whether name is a parameter of some store's URL, or a usual one of its clients.
+func IsKnown(name string) bool { return knownNames().MatchString(name) }
+
+var knownNames = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
+		ttl grace max_hold min_hold owner token_base renew prefix ca cert key
+		acl tick leading_slash table context kubeconfig server
+		addr client_name cluster db eviction fencing master_name max_retries max_ttl protocol quarantine
+		raw_keys replicas sentinel\w* skip_verify user username password
+		application_name channel_binding connection_limit dbname default_query_exec_mode
+		default_transaction_read_only gssencmode host hostaddr keepalives\w* lock_max_waiters lock_prefix
+		options passfile pgbouncer port require_auth requirepeer role schema search_path service servicefile
+		synchronous_commit target_session_attrs timezone
+		charset collation loc parseTime serverTimezone socket sql_mode time_zone tls unix_socket useSSL
+		endpoint kmskeyid path_style profile region ssetype
+		appName authMechanism\w* authSource collection compressors directConnection journal loadBalanced
+		m(ax|in)PoolSize readConcernLevel readPreference\w* replicaSet retry(Reads|Writes) srv[A-Z]\w+ tls[A-Z]\w+ w [a-z]\w+MS
+		amp use_path_style s3ForcePathStyle force_path_style forcePathStyle disable_https disableSSL endpoint_url
+		kms_key_id awssdk fips dualstack wtimeout master_set verifyPeer clientName virtual_host health_check_interval
+		socket_\w+ cacert tls_\w+ requireSSL verifyServerCertificate channelBinding targetServerType
+		pool_\w+ ssl\w* timeout [a-z]+(_t|T)imeout`), "|") + `)$`)
+})
