@@ -9,15 +9,11 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
-	"github.com/interlock-go/lock/internal/storekit/pgurl"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 	"github.com/interlock-go/lock/sqltable"
 )
-
-func init() { driver.Register(openTable, "postgres+table", "postgresql+table") }
 
 // tableConns is the most connections of a table store. Statements share them in batches.
 const tableConns = 4
@@ -38,37 +34,20 @@ func NewTableBackend(ctx context.Context, pool *pgxpool.Pool, o sqltable.Options
 	if ctx == nil || pool == nil {
 		return nil, fmt.Errorf("postgres: %w: nil context or pool", lock.ErrInvalid)
 	}
-	s, err := newTableStore(ctx, pool.Config(), leasetable.Options(o))
+	s, err := leasetable.Open(ctx, tableSource(ctx, pool.Config()), leasetable.Postgres, leasetable.Options(o))
 	if err != nil {
 		return nil, fmt.Errorf("postgres: %w", err)
 	}
 	return s, nil
 }
 
-func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o, settings := leasetable.ReadURL(u), pgurl.Read(u)
-	if err := u.Check(); err != nil {
-		return nil, err
-	}
-	config, err := settings.PoolConfig()
-	if err != nil {
-		return nil, fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
-	}
-	s, err := newTableStore(ctx, config, o, settings.Findings(&config.ConnConfig.Config)...)
-	if cause := settings.PassfileError(&config.ConnConfig.Config); cause != nil && isLoginFailure(err) {
-		return nil, fmt.Errorf("login failed without a password: %w", cause)
-	}
-	return s, err
-}
-
-func newTableStore(ctx context.Context, config *pgxpool.Config, o leasetable.Options, urlFindings ...checkup.Finding) (driver.Store, error) {
+func tableSource(ctx context.Context, config *pgxpool.Config) leasetable.Source {
 	source := pgconnect.TableSource(config, tableConns)
-	source.URLFindings = urlFindings
 	source.OpenError = func(err error) error {
 		if urltls.IsLasting(err) {
 			return err
 		}
 		return classifyOpenError(classifyConnectError(ctx, err))
 	}
-	return leasetable.Open(ctx, source, leasetable.Postgres, o)
+	return source
 }

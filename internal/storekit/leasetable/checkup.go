@@ -27,7 +27,7 @@ func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			Why:  "the first Locker creates it if the user has that right, and fails otherwise", Mend: t.remedy(),
 		})
 	default:
-		if err := t.checkRights(ctx); errors.Is(err, errNoTable) {
+		if err := t.checkRights(ctx); errors.Is(err, ErrNoTable) {
 			all = append(all, checkup.Finding{Grave: true, What: "this user may not write to table " + t.quoted, Why: "locks cannot be acquired", Mend: t.remedy()})
 		} else if err != nil {
 			return nil, err

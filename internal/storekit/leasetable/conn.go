@@ -31,6 +31,8 @@ type Source struct {
 	Size int
 	// URLFindings go to the log at the start, and to "interlock doctor".
 	URLFindings []checkup.Finding
+	// MustExist makes Open return ErrNoTable instead of creating the table, or inspecting a missing one.
+	MustExist bool
 
 	shared *sql.DB // the application's pool, if the connections are borrowed from it
 }

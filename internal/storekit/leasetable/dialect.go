@@ -26,6 +26,15 @@ type Dialect struct {
 	calls, maxCalls int // at a time, to a near server and to a distant one
 }
 
+// falseCondition names a catalog on Postgres, which keeps Pgpool-II from sending
+// the statement to a standby that lags. PostgresReadOnlyByCatalog has the same effect.
+func (d *Dialect) falseCondition() string {
+	if d == Postgres {
+		return "EXISTS (SELECT FROM pg_catalog.pg_class WHERE false)"
+	}
+	return never
+}
+
 // Postgres is the dialect of PostgreSQL 12 and later.
 var Postgres = &Dialect{
 	backend: "postgres+table", quote: `"`, numbered: true,

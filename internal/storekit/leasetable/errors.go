@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	// errNoTable does not tell a missing table from a missing right, as MySQL does not either.
-	errNoTable  = errors.New("the lock table is missing or not accessible")
+	// ErrNoTable does not tell a missing table from a missing right, as MySQL does not either.
+	ErrNoTable  = errors.New("the lock table is missing or not accessible")
 	errNoRows   = fmt.Errorf("%w: the server returned no rows: check sql_select_limit", lock.ErrRefused)
 	errReadOnly = errors.New("the server is read-only or a replica: connect to the primary")
 	errRowLock  = fmt.Errorf("%w: another transaction has locked the lock's row: it is still open, or its commit waits for a standby", driver.ErrUnavailable)
@@ -111,7 +111,7 @@ func (t *table) classifyError(err error) error {
 	case class == classRowLock:
 		err = fmt.Errorf("%w: %w", errRowLock, err)
 	case class == classNoTable && t.quoted != "":
-		err = fmt.Errorf("%w: %w; have an administrator run: %s", errNoTable, err, t.remedy())
+		err = fmt.Errorf("%w: %w; have an administrator run: %s", ErrNoTable, err, t.remedy())
 	case class == classStatementCache:
 		err = fmt.Errorf("%w; the pooler does not support prepared statements: open the database with default_query_exec_mode=exec", err)
 	}

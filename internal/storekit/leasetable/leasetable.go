@@ -84,9 +84,9 @@ func (t *table) open(ctx context.Context, name string) (err error) {
 		return err
 	}
 	if checkup.IsReadOnly(ctx) {
-		t.readOnlyIf = never // a replica may be inspected
+		t.readOnlyIf = t.dialect.falseCondition() // a replica may be inspected
 		err := t.checkTable(ctx)
-		if t.missing = errors.Is(err, errNoTable); t.missing {
+		if t.missing = errors.Is(err, ErrNoTable); t.missing && !t.pool.MustExist {
 			return nil
 		}
 		return err

@@ -62,7 +62,7 @@ func (d *Dialect) Schema(table string) (string, error) {
 
 // checkTable reads the table's columns, and finds out whether it survives a crash.
 func (t *table) checkTable(ctx context.Context) error {
-	err := t.execWithRetry(ctx, "SELECT name, version, keep_until, record FROM "+t.quoted+" WHERE 1 = 0")
+	err := t.execWithRetry(ctx, "SELECT name, version, keep_until, record FROM "+t.quoted+" WHERE "+t.dialect.falseCondition())
 	if err != nil || t.dialect.durability == "" {
 		return err
 	}
@@ -79,7 +79,7 @@ func (t *table) checkTable(ctx context.Context) error {
 
 // ensureTable tries CREATE only if the table is missing, since the user may lack that right.
 func (t *table) ensureTable(ctx context.Context) error {
-	if err := t.checkTable(ctx); !errors.Is(err, errNoTable) {
+	if err := t.checkTable(ctx); !errors.Is(err, ErrNoTable) || t.pool.MustExist {
 		return err
 	}
 	createErr := t.execWithRetry(ctx, t.dialect.createTable(t.name))
@@ -89,7 +89,7 @@ func (t *table) ensureTable(ctx context.Context) error {
 	}
 	// If several processes create it at once, all but one may fail, and then find it.
 	err := t.checkTable(ctx)
-	if errors.Is(err, errNoTable) && createErr != nil && !errors.Is(createErr, lock.ErrRefused) {
+	if errors.Is(err, ErrNoTable) && createErr != nil && !errors.Is(createErr, lock.ErrRefused) {
 		return createErr
 	}
 	return err

@@ -74,14 +74,14 @@ var ignored = urlparam.Table{
 	urlparam.Ignore("binary_parameters disable_prepared_binary_result prefer_simple_protocol statement_cache_mode"), // lib/pq, pgx 4
 	urlparam.Ignore("timeout dial_timeout read_timeout write_timeout"),                                              // bun
 	urlparam.Ignore("x-migrations-table* x-statement-timeout x-multi-statement* x-lock-strategy x-lock-table"),      // golang-migrate
-	urlparam.Ignore("schema pgbouncer supa workaround pool_mode"),                                                   // Prisma, Supabase
+	urlparam.Ignore("pgbouncer supa workaround pool_mode"),                                                          // Prisma, Supabase
 	urlparam.Ignore(`uselibpqcompat query_timeout connectionTimeoutMillis idleTimeoutMillis keepAlive keepAliveInitialDelayMillis
 		max min max_lifetime prepare fetch_types`), // Node.js
 	urlparam.Ignore(`async_fallback pool_size max_overflow pool_recycle pool_pre_ping min_size max_size max_queries
 		max_cached_statement_lifetime max_inactive_connection_lifetime conn_max_age conn_health_checks atomic_requests`), // Python
 	urlparam.Ignore(`encoding reconnect checkout_timeout idle_timeout reaping_frequency prepared_statements statement_limit
 		advisory_locks min_messages charset serverVersion`), // Rails, Doctrine
-	urlparam.Ignore(`currentSchema ApplicationName tcpKeepAlive tcpNoDelay reWriteBatchedInserts stringtype assumeMinServerVersion
+	urlparam.Ignore(`ApplicationName tcpKeepAlive tcpNoDelay reWriteBatchedInserts stringtype assumeMinServerVersion
 		autosave cleanupSavepoints binaryTransfer* cancelSignalTimeout defaultRowFetchSize hostRecheckSeconds loggerLevel
 		logServerErrorDetail logUnclosedConnections preferQueryMode preparedStatementCache* receiveBufferSize sendBufferSize
 		sslResponseTimeout useUnicode characterEncoding`), // JDBC
@@ -95,8 +95,11 @@ func (s *Settings) readParameters(u *driver.URL, spelled urlparam.Settings) {
 		switch setting := strings.ToLower(name); {
 		case name == "options":
 			s.set(name, filterOptions(u.Secret(name)))
+			s.role = cmp.Or(s.role, optionValue(u.Secret(name), "role"))
 		case slices.Contains(pgxParameters, name), slices.Contains(serverSettings, setting):
 			s.set(setting, u.Str(name, ""))
+		default:
+			s.readRoleOrSchema(u, name)
 		}
 	}
 	ignored.Read(u)
@@ -108,11 +111,13 @@ var option = regexp.MustCompile(`(?s)(?:-c\s*|--)([\w.-]+)=(?:\\.|\S)*|(?:\\.|\S
 // formEncoded undoes the '+' that SQLAlchemy and url.Values write between arguments.
 var formEncoded = strings.NewReplacer("+-c+", " -c ", "-c+", "-c ", "+-", " -")
 
+func settingName(typed string) string { return strings.ReplaceAll(strings.ToLower(typed), "-", "_") }
+
 // filterOptions removes the reserved settings from libpq's options.
 func filterOptions(options string) string {
 	var kept []string
 	for _, m := range option.FindAllStringSubmatch(formEncoded.Replace(options), -1) {
-		name := strings.ReplaceAll(strings.ToLower(m[1]), "-", "_")
+		name := settingName(m[1])
 		if !slices.Contains(reservedTimeouts, name) && !slices.Contains(reservedSettings, name) && !strings.HasPrefix(name, "interlock.") {
 			kept = append(kept, m[0])
 		}

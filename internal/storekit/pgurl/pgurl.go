@@ -25,6 +25,7 @@ import (
 type Settings struct {
 	keywords       map[string]string // for pgx
 	password       string
+	role, schema   string              // for the lock table
 	hostAddrs      map[string][]string // libpq's hostaddr, by host
 	minTLS, maxTLS uint16
 	onlySSLTrue    bool // the URL has ssl=true, and does not say how far to verify

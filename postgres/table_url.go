@@ -1,0 +1,95 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/storekit/pgurl"
+)
+
+func init() { driver.Register(openTable, "postgres+table", "postgresql+table") }
+
+var ignoredSchema = checkup.Finding{
+	Note: true, What: "the lock table is public.interlock_lease, although the URL selects another schema (search_path)",
+	Why:  "URLs that differ only in their schema share their locks and job records",
+	Mend: checkup.KeepLocks("add table=public.interlock_lease"),
+}
+
+// tableURL is a parsed postgres+table:// URL.
+type tableURL struct {
+	options  leasetable.Options
+	config   *pgxpool.Config
+	role     string
+	findings []checkup.Finding
+}
+
+func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
+	o, settings := leasetable.ReadURL(u), pgurl.Read(u)
+	if err := u.Check(); err != nil {
+		return nil, err
+	}
+	config, err := settings.PoolConfig()
+	if err != nil {
+		return nil, fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
+	}
+	login := &config.ConnConfig.Config
+	t := &tableURL{options: o, config: config, role: settings.Role(), findings: settings.Findings(login)}
+	if o.Table == "" && o.Prefix == "" && settings.NamesSchema(login) {
+		t.findings = append(t.findings, ignoredSchema)
+	}
+	s, err := t.open(ctx)
+	if cause := settings.PassfileError(login); cause != nil && isLoginFailure(err) {
+		return nil, fmt.Errorf("login failed without a password: %w", cause)
+	}
+	return s, err
+}
+
+// open acts as the URL's role if the table is missing, or the login itself may not use it. The role
+// then owns a new table, so that its other logins can use it. Released URLs may have a role that the
+// server or a pooler refuses. The login then creates the table.
+func (t *tableURL) open(ctx context.Context) (driver.Store, error) {
+	open := func(config *pgxpool.Config, mustExist bool) (driver.Store, error) {
+		source := tableSource(ctx, config)
+		source.URLFindings, source.MustExist = t.findings, mustExist
+		return leasetable.Open(ctx, source, leasetable.Postgres, t.options)
+	}
+	s, err := open(t.config, t.role != "")
+	if t.role == "" || !errors.Is(err, leasetable.ErrNoTable) {
+		return s, err
+	}
+	s, roleErr := open(withRole(t.config, t.role), false)
+	if roleErr == nil || errors.Is(roleErr, lock.ErrUnavailable) {
+		return s, roleErr
+	}
+	t.findings = append(t.findings, checkup.Finding{
+		What: "a new lock table belongs to the login, because the URL's role cannot create it (" + roleErr.Error() + ")",
+		Why:  "the role's other logins are refused", Mend: "have an administrator give it to the role with ALTER TABLE … OWNER TO",
+	})
+	s, err = open(t.config, false)
+	switch {
+	case !errors.Is(err, leasetable.ErrNoTable):
+		return s, err
+	case errors.Is(roleErr, leasetable.ErrNoTable):
+		return nil, roleErr // its GRANT serves all logins
+	}
+	return nil, fmt.Errorf("%w (as the URL's role: %v)", err, roleErr)
+}
+
+// withRole sets the role at the login. Behind a transaction pooler, SET ROLE would affect other clients.
+func withRole(config *pgxpool.Config, role string) *pgxpool.Config {
+	asRole := config.Copy()
+	asRole.BeforeConnect = func(ctx context.Context, c *pgx.ConnConfig) error {
+		err := config.BeforeConnect(ctx, c)
+		c.RuntimeParams["role"] = role
+		return err
+	}
+	return asRole
+}
