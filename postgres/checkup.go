@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -20,6 +21,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	found := func(grave bool, what, why, mend string) {
 		all = append(all, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
 	}
+	var proxy pgpool
 	err := st.withConn(ctx, func(c *pgconn.PgConn) error {
 		trip, err := checkup.Trip(func() error { _, err := pgconnect.Query(ctx, c, "SELECT 1"); return err })
 		if err != nil {
@@ -81,12 +83,32 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		if ms := number(8); 0 < ms && ms < 1000 {
 			found(false, "statement_timeout is "+r[8]+" ms", "statements that wait for a lock time out", "ALTER ROLE CURRENT_USER SET statement_timeout = 0")
 		}
-		return nil
+		proxy, err = detectPgpool(ctx, plainConn{c})
+		return err
 	})
 	if err != nil {
 		return all, err
 	}
+	if proxy.failsOver {
+		found(false, "Pgpool-II detaches the primary when a session is terminated",
+			"Break is refused, and the locks of a broken connection may stay for one TTL", allowTermination)
+	}
+	if proxy.found && st.reachesStandby(ctx) {
+		found(true, "Pgpool-II sends the locks of some sessions to a standby", "those sessions are refused, so locks fail at random", routeToPrimary)
+	}
 	return append(all, st.checkPrimaries(ctx)...), nil
+}
+
+// reachesStandby tries several sessions, since Pgpool-II chooses each one's server at random.
+func (st *store) reachesStandby(ctx context.Context) bool {
+	for range 20 {
+		s, err := st.connect(ctx, maxTTL)
+		if err != nil {
+			return errors.Is(err, errBalanced)
+		}
+		s.end(errClosed)
+	}
+	return false
 }
 
 // checkPrimaries connects to every address, and reports if several servers would grant locks.

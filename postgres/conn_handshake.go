@@ -65,12 +65,17 @@ func (s *pendingSession) handshake(ctx context.Context) error {
 
 // configure marks a new connection as the Locker's session, and sets its timeouts.
 func (s *pendingSession) configure(ctx context.Context) error {
-	row, err := pgconnect.QueryRow(ctx, s.pg, fmt.Sprintf("SELECT set_config('%s', '%s', false), pg_advisory_lock(%d, %d)", markSetting, s.mark, s.livenessKey>>31, s.livenessKey&(1<<31-1))+" WHERE coalesce(current_setting('"+markSetting+"', true), '') = ''")
-	if err != nil {
+	// A proxy may send this statement to another server than the handshake: see conn_pgpool.go.
+	const mark = `SELECT CASE WHEN NOT pg_is_in_recovery() THEN set_config('%s', '%s', false) || pg_advisory_lock(%d, %d)::text END
+		WHERE coalesce(current_setting('%[1]s', true), '') = ''`
+	row, err := pgconnect.QueryRow(ctx, s.pg, fmt.Sprintf(mark, markSetting, s.mark, s.livenessKey>>31, s.livenessKey&(1<<31-1)))
+	switch {
+	case err != nil:
 		return err
-	}
-	if len(row) == 0 {
+	case len(row) == 0:
 		return errPooler // it already belongs to another client
+	case row[0] == nil:
+		return errBalanced
 	}
 	version, _, _ := strings.Cut(s.pg.ParameterStatus("server_version"), ".")
 	major, _ := strconv.Atoi(leadingDigits(version))

@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
-var errPooler = fmt.Errorf("%w: advisory locks need a pooler in session mode with a reset query: set pool_mode=session and server_reset_query, connect directly, or keep locks in a table with postgres+table://", driver.ErrUnsupported)
+var errPooler = fmt.Errorf("%w: advisory locks need a pooler in session mode with a reset query, which sends them all to the primary: set pool_mode=session and server_reset_query, connect directly, or keep locks in a table with postgres+table://", driver.ErrUnsupported)
 
 // markSetting is a setting of the server's session with the Locker's mark. Each statement
 // that a lock depends on checks the mark, so on another client's session it does nothing.
@@ -19,7 +19,10 @@ const markSetting = "interlock.session"
 
 // sessionGuard is the end of such a statement, whose first parameter is the mark. On another
 // client's session the statement returns no rows.
-const sessionGuard = " WHERE current_setting('" + markSetting + "', true) = $1"
+//
+// The first condition is always true, and the planner removes it. Pgpool-II chooses a server by a
+// statement's functions, and so sends this one where it has sent configure's lock.
+const sessionGuard = " WHERE pg_advisory_lock(NULL) IS NULL AND current_setting('" + markSetting + "', true) = $1"
 
 // backendID identifies a server process: by its id, which may be reused, and its start time.
 const backendID = "pid || ' ' || extract(epoch FROM backend_start)"
@@ -52,6 +55,9 @@ func (st *store) configurePooled(ctx context.Context, s *pendingSession) (*pendi
 			return nil, err
 		}
 		s = next
+		if !s.pooled { // Pgpool-II tells the real process id only at times; dialSession has configured it
+			return s, nil
+		}
 		if reset {
 			has += resetScore
 		} else {

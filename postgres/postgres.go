@@ -34,6 +34,10 @@
 //
 // Settings that could weaken locks, such as statement_timeout, synchronous_commit and role, are
 // ignored. sslcrl, requirepeer and gssencmode=require are refused, because pgx cannot enforce them.
+// postgres+table:// uses the role only if its table is missing, or if the login may not use it.
+//
+// Before the store terminates a session, and for "interlock doctor", it looks for Pgpool-II. Through
+// another proxy, NAT or a Unix socket, that leaves a harmless syntax error in the server's log.
 //
 // The manual has the limits, set-up, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/postgres.md

@@ -38,8 +38,10 @@ type replyHandler func(*session, *exchange)
 
 // seal ends the request with a Sync and returns it. x is then ready for the reply.
 func (x *exchange) seal() ([]byte, error) {
-	x.encode(new(pgproto3.Sync).Encode)
 	x.expect(x.written)
+	if !x.isSimple() {
+		x.encode(new(pgproto3.Sync).Encode)
+	}
 	x.sent = driver.Now()
 	request := x.request
 	x.request, x.written = x.request[:0], x.written[:0]
@@ -62,6 +64,9 @@ func (s *session) rows(ctx context.Context, st *statement, params ...string) ([]
 		return true
 	}
 	size := 0
+	if st.isSimple() {
+		size = maxPipelined // or Pgpool-II would answer it before earlier statements
+	}
 	for _, p := range params {
 		size += len(p)
 	}
@@ -84,6 +89,11 @@ func (s *session) value(ctx context.Context, st *statement, params ...string) (s
 
 // write adds a statement to the sender's exchange.
 func (s *session) write(st *statement, params ...string) {
+	if st.isSimple() {
+		s.out.encode((&pgproto3.Query{String: st.sql}).Encode)
+		s.out.written = append(s.out.written, st)
+		return
+	}
 	for _, p := range params {
 		s.out.add(append(s.out.text, p...))
 	}
@@ -102,7 +112,7 @@ func (s *session) bind(st *statement) {
 	x := s.out
 	s.prepare(st)
 	x.bind.PreparedStatement, x.bind.Parameters = st.name, x.params
-	if strings.HasSuffix(st.sql, sessionGuard) {
+	if st.isGuarded() {
 		x.guarded = true
 	} else {
 		x.bind.Parameters = x.params[1:]
@@ -119,7 +129,7 @@ func (s *session) prepare(st *statement) {
 		return
 	}
 	sql := st.sql
-	if strings.HasSuffix(sql, sessionGuard) {
+	if st.isGuarded() {
 		sql += s.writable
 	}
 	if s.caps.verifyLSN {

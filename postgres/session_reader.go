@@ -95,10 +95,11 @@ func (s *session) finish(x *exchange) error {
 	return nil
 }
 
-// checkGuard returns an error if x has reached another client's session, or a read-only server.
+// checkGuard returns an error if x has reached another client's session, a standby, or a read-only server.
 func (s *session) checkGuard(x *exchange) error {
-	refused := x.err == nil && x.guarded && len(x.rows) == 0
-	if !refused && !isCode(x.err, "26000") { // another client's session does not know our statements
+	isRefused := func(st *statement) bool { return st.isGuarded() && len(x.rowsOf(st)) == 0 }
+	refused := x.err == nil && slices.ContainsFunc(x.asked, isRefused) // Pgpool-II may send each to another server
+	if !refused && !isCode(x.err, "26000") {                           // another client's session does not know our statements
 		return nil
 	}
 	s.st.poolerVerified.Store(false) // the pooler's mode has changed

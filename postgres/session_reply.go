@@ -15,9 +15,13 @@ func (r *reply) expect(asked []*statement) {
 	*r = reply{asked: append(r.asked[:0], asked...), rows: r.rows[:0], ends: r.ends[:0]}
 }
 
+func (r *reply) isSimple() bool { return len(r.asked) == 1 && r.asked[0].isSimple() }
+
 func (r *reply) addRow(values [][]byte) {
 	value := ""
-	if len(values) > 0 {
+	if r.isSimple() {
+		value = joinColumns(values)
+	} else if len(values) > 0 {
 		value = internValue(values[0])
 	}
 	r.rows = append(r.rows, value)

@@ -13,6 +13,11 @@ type statement struct {
 	name, sql string
 }
 
+func (st *statement) isGuarded() bool { return strings.HasSuffix(st.sql, sessionGuard) }
+
+// isSimple reports a statement of a [querier]. It is alone in its exchange, and its rows have all columns.
+func (st *statement) isSimple() bool { return st.name == "" }
+
 // idleTimeoutSetting is the setting that makes the server end a silent session. For servers without
 // it see session.timeoutSetting.
 const idleTimeoutSetting = "idle_session_timeout"
@@ -66,18 +71,6 @@ var (
 
 	// holdersIfRefused is holders after a batch. It scans the lock table only if a try has failed.
 	holdersIfRefused = &statement{"il_holders_if_refused", holders.sql + " WHERE current_setting('interlock.refused', true) = 't'"}
-
-	// terminateByKey ends the session with a certain liveness key, and returns how many there were.
-	// Behind a pooler another client may use its process by now, but then the liveness key is
-	// gone. A standby does not know the locks of its primary, so its answer is never 0.
-	//
-	// A session that ends frees its liveness key first. So those of the locks $3 count too that its
-	// process $2 still has, unless that process has another session's liveness key.
-	terminateByKey = &statement{"il_end_holder", `SELECT (count(pg_terminate_backend(pid)) + pg_is_in_recovery()::int + (
-			SELECT CASE WHEN bool_or(objsubid = 2 AND mode = 'ExclusiveLock') THEN 0
-				ELSE count(*) FILTER (WHERE objsubid = 1 AND (classid::bigint << 32 | objid::bigint) IN (SELECT unnest($3::text::bigint[]))) END
-			FROM pg_locks WHERE locktype = 'advisory' AND pid = $2::int))::text FROM pg_locks
-		WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND objsubid = 2 AND classid::bigint << 31 | objid::bigint = $1::bigint`}
 
 	// lockQuota returns how many locks a session may take before it asks again. All clients
 	// share the server's lock table, and their statements fail if it is full. So Lockers

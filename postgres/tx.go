@@ -96,8 +96,9 @@ var txTry = fmt.Sprintf(`SELECT FROM generate_series(1, CASE WHEN pg_is_in_recov
 // txBlock replaces lockMode.blockQuietly for a user who may not use PL/pgSQL.
 const txBlock = "SELECT pg_advisory_xact_lock(current_setting('interlock.key')::bigint), pg_sleep(0)"
 
-// txConfirm returns a row if the transaction has the lock $1, after the lock delay.
-var txConfirm = "SELECT WHERE CASE WHEN pg_try_advisory_xact_lock(($1)::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
+// txConfirm returns a row if the transaction has the lock $1, after the lock delay. A proxy may send
+// it to a standby, where the lock is always free.
+var txConfirm = "SELECT WHERE CASE WHEN pg_is_in_recovery() THEN false WHEN pg_try_advisory_xact_lock(($1)::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
 
 func lockInTx(ctx context.Context, tx txConn, key int64, name string) error {
 	switch outcome, err := tx.exec(ctx, txSQL(txTry, queueKey(key), key)); {

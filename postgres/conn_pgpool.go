@@ -1,0 +1,75 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// Pgpool-II keeps a session for each client, but differs from other poolers in two ways:
+//
+//   - It may send a SELECT to a standby, which has advisory locks of its own. So configure never
+//     marks a standby's session, and sessionGuard then keeps every lock from it.
+//   - It may take a terminated backend for a shutdown, and detach the primary. So the store calls
+//     detectPgpool before it terminates one.
+
+const (
+	allowTermination = "set failover_on_backend_shutdown = off in pgpool.conf (Pgpool-II 4.3 or newer)"
+	routeToPrimary   = "connect directly to the primary, keep locks in a SQL table with postgres+table://, or leave Pgpool-II's write_function_list empty"
+)
+
+var (
+	errBalanced      = fmt.Errorf("%w: a proxy sends advisory locks to a standby, where they exclude nobody: %s", driver.ErrUnsupported, routeToPrimary)
+	errWouldFailOver = fmt.Errorf("%w: Pgpool-II would detach the primary if the holder's session were terminated: stop the holder's process, or %s", driver.ErrUnsupported, allowTermination)
+)
+
+// pgpool is the result of detectPgpool.
+type pgpool struct {
+	found     bool
+	failsOver bool // when a backend of the primary is terminated
+}
+
+// detectPgpool leaves a syntax error in the server's log if c passes through another proxy, or a
+// Unix socket. So it is not part of the handshake.
+func detectPgpool(ctx context.Context, c querier) (pgpool, error) {
+	if direct, err := isDirect(ctx, c); direct || err != nil {
+		return pgpool{}, err
+	}
+	rows, err := c.query(ctx, "PGPOOL SHOW ALL /* Interlock looks for Pgpool-II; an error is harmless */")
+	if isStatementError(err) {
+		return pgpool{}, nil
+	} else if err != nil {
+		return pgpool{}, err
+	}
+	config := make(map[string]string)
+	for _, row := range rows {
+		if len(row) > 1 {
+			config[row[0]] = row[1]
+		}
+	}
+	if config["failover_on_backend_shutdown"] == "off" || config["backend_clustering_mode"] == "raw" {
+		return pgpool{found: true}, nil
+	}
+	nodes, err := c.query(ctx, "SHOW pool_nodes")
+	keepsPrimary := slices.ContainsFunc(nodes, func(columns []string) bool {
+		const id, status = 0, 3 // the role follows the status, at a position that depends on the version
+		isPrimary := len(columns) > status && slices.Contains(columns[status:], "primary")
+		return isPrimary && strings.Contains(config["backend_flag"+columns[id]], "DISALLOW_TO_FAILOVER")
+	})
+	return pgpool{found: true, failsOver: !keepsPrimary}, err
+}
+
+// isDirect reports whether the server sees the connection's own address.
+func isDirect(ctx context.Context, c querier) (bool, error) {
+	rows, err := c.query(ctx, "SELECT host(inet_client_addr()), inet_client_port()")
+	if isStatementError(err) {
+		return false, nil
+	} else if len(rows) == 0 {
+		return false, err
+	}
+	return net.JoinHostPort(rows[0][0], rows[0][1]) == fmt.Sprint(c.localAddr()), nil
+}

@@ -1,0 +1,139 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
+)
+
+// termination frees the locks of a broken session, which could otherwise outlive it. Behind a
+// Pgpool-II that would fail over, it only waits until the server has freed them.
+type termination struct {
+	dead  *session
+	keys  string  // the SQL array of its locks
+	proxy *pgpool // nil until there has been a backend to terminate
+}
+
+func (s *session) terminateBackend(keys string) {
+	defer close(s.terminated)
+	t := &termination{dead: s, keys: keys}
+	retry := backoff.Exponential{Min: 10 * time.Millisecond, Max: time.Second}
+	for expiry := driver.Now().Add(s.ttl + time.Second); !expiry.Reached(driver.Now()); {
+		if freed, err := t.try(); err == nil && freed {
+			break
+		}
+		select {
+		case <-time.After(retry.Next()):
+		case <-s.st.life.Done():
+			return
+		}
+	}
+	s.setState(sessionFreed)
+}
+
+// try chooses whom to ask. During a switchover no server may accept a new session, while
+// the former one still answers. It comes first only if it has just answered.
+func (t *termination) try() (freed bool, err error) {
+	if errors.Is(t.dead.err(), errReadOnly) {
+		freed, err = t.tryFormerServer()
+		if err == nil {
+			return freed, nil
+		}
+	}
+	freed, err = t.tryCurrentServer()
+	if err != nil && errors.Is(t.dead.err(), errMoved) {
+		return t.tryFormerServer()
+	}
+	return freed, err
+}
+
+// tryFormerServer asks at the session's own address, even if that has become read-only or has left its name.
+func (t *termination) tryFormerServer() (freed bool, err error) {
+	ctx, cancel := context.WithTimeout(t.dead.st.life, requestTimeout)
+	defer cancel()
+	o := queryOptions()
+	o.FormerAddr = t.dead.addr
+	o.Validate = func(ctx context.Context, c pgconnect.Candidate) error {
+		_, err := primaryID(ctx, c.Conn) // a standby never reports the locks as freed
+		return err
+	}
+	c, err := t.dead.st.connector.ConnectInOrder(ctx, o)
+	if err != nil {
+		return false, err
+	}
+	defer pgconnect.Close(c)
+	return t.tryOn(ctx, plainConn{c})
+}
+
+// tryCurrentServer asks on a connection of its own if no session is ready, since a new one may be refused.
+func (t *termination) tryCurrentServer() (freed bool, err error) {
+	st := t.dead.st
+	ctx, cancel := context.WithTimeout(st.life, requestTimeout)
+	defer cancel()
+	if s := st.pool.ready(t.dead.ttl); s != nil {
+		defer st.pool.leave(s)
+		return t.tryOn(ctx, s)
+	}
+	err = st.withConn(ctx, func(c *pgconn.PgConn) error {
+		freed, err = t.tryOn(ctx, plainConn{c})
+		return err
+	})
+	return freed, err
+}
+
+func (t *termination) tryOn(ctx context.Context, c querier) (freed bool, err error) {
+	rows, err := c.query(ctx, fmt.Sprintf(findBackend, t.dead.livenessKey, t.dead.pid, t.keys))
+	if err != nil || len(rows) == 0 {
+		return false, err
+	}
+	pid, err := strconv.Atoi(rows[0][1])
+	if pid == 0 {
+		return rows[0][0] == "0", err
+	}
+	if t.proxy == nil {
+		proxy, err := detectPgpool(ctx, c)
+		if err != nil {
+			return false, err
+		}
+		t.proxy = &proxy
+	}
+	if !t.proxy.failsOver {
+		_, err = c.query(ctx, fmt.Sprintf("SELECT %[3]s"+withLivenessKey+" AND pid = %[2]d", t.dead.livenessKey, pid, terminateSQL(pid)))
+	}
+	return false, err
+}
+
+const (
+	// withLivenessKey finds a session. Behind a pooler another client may use its process by now, but
+	// then the liveness key is gone.
+	withLivenessKey = ` FROM pg_locks
+		WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND objsubid = 2 AND classid::bigint << 31 | objid::bigint = %[1]d`
+
+	// findBackend takes a session's liveness key, process and locks. It returns how many locks remain,
+	// and the process that has the key, or 0. A standby does not know the locks of its primary, so its
+	// answer is never 0.
+	//
+	// A session that ends frees its liveness key first. So the locks count too that its process
+	// still has, unless that process has another session's liveness key.
+	findBackend = `SELECT count(*) + pg_is_in_recovery()::int + (
+		SELECT CASE WHEN bool_or(objsubid = 2 AND mode = 'ExclusiveLock') THEN 0
+			ELSE count(*) FILTER (WHERE objsubid = 1 AND (classid::bigint << 32 | objid::bigint) IN (SELECT unnest('%[3]s'::bigint[]))) END
+		FROM pg_locks WHERE locktype = 'advisory' AND pid = %[2]s), coalesce(min(pid), 0)` + withLivenessKey
+)
+
+// terminateSQL returns an expression for a querier, whose literal pid makes Pgpool-II expect the end
+// of that backend. A login may terminate its own backends, but not while it acts as another role. So
+// in that case the transaction leaves the role first.
+func terminateSQL(pid int) string {
+	return fmt.Sprintf(`CASE WHEN current_setting('role') = 'none' THEN pg_terminate_backend(%d)
+		WHEN (SELECT count(set_config('role', 'none', true)) FROM pg_stat_get_activity(%[1]d) WHERE usesysid = quote_ident(session_user)::regrole) >= 0
+		THEN pg_terminate_backend(%[1]d) END`, pid)
+}
