@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -73,7 +74,30 @@ func checkTokens(ctx context.Context, first, second *examined, typed stores) []m
 	if typed.entry != nil && typed.entry.purpose == config.Efficiency { // which need not use its tokens
 		verdict.Note = true
 	}
-	return append(all, verdict)
+	all = append(all, verdict)
+	if first.traits.Records || second.traits.Records {
+		all = append(all, recordNotes(first, second)...)
+	}
+	return all
+}
+
+// recordNotes says how to keep the record of the move true.
+func recordNotes(both ...*examined) []moveFinding {
+	const command = `interlock run --url "$NEW" --second-url "$OLD" switch -- true`
+	all := []moveFinding{
+		moveNote("a base is for one service", "if others share a store and prefix with it but move at other times, give each its own base: adding 1 is enough"),
+		moveNote("the first lock in step 2 switches the tokens", "in case the service takes none, finish step 1 everywhere and begin step 2 with: "+command),
+	}
+	var keepers []string
+	for _, e := range both {
+		if e.traits.Records && e.traits.Fencing > lock.FencingVolatile {
+			return all
+		} else if e.traits.Records {
+			keepers = append(keepers, e.label())
+		}
+	}
+	return append(all, moveNote("the record of that switch is only on "+strings.Join(keepers, " and ")+", which may forget it in a restart",
+		"once step 2 has begun, repeat that command after each restart of the store, and before you go back"))
 }
 
 // readRecords finds out whether the tokens have switched, and advances newBase to one that no move has used.
@@ -89,8 +113,10 @@ func (m *moveTokens) readRecords(ctx context.Context, first, second *examined) e
 	if m.switched, err = lastUse(m.second.base); err != nil {
 		return err
 	}
-	if m.switchedToFirst, err = hasMoved(ctx, second, first, m.first.base); err != nil {
-		return err
+	if m.first.base > m.second.base {
+		if m.switchedToFirst, err = hasMoved(ctx, second, first, m.first.base); err != nil {
+			return err
+		}
 	}
 	for ; ; m.newBase += tokenMargin {
 		if used, err := lastUse(m.newBase); used.IsZero() {

@@ -32,7 +32,7 @@ func TestMove_StoreDies_OrdersResumeAfterThePrintedSteps(t *testing.T) {
 		{"old", 1, "from step 1 on"},
 		{"old", 2, "from step 1 on"},
 		{"old", 3, "from step 1 on"},
-		{"new", 1, "before step 2 has run anywhere"},
+		{"new", 1, "before step 2 has begun"},
 		{"new", 2, "from step 2 on"},
 	} {
 		t.Run(fmt.Sprint(c.dead, "-in-step-", c.step), func(t *testing.T) { // one at a time: the orders use a processor

@@ -116,11 +116,11 @@ func (r *rollout) nextHour() {
 }
 
 // withDoctorsBase returns the URL of the new store.
-func (r *rollout) withDoctorsBase(from, to string) string {
-	advice := r.interlock("doctor", "--url", from, "--second-url", to).exits(0, 1).output()
-	base := regexp.MustCompile(`second URL is the new store, set (token_base=\d+)`).FindStringSubmatch(advice)
+func (w *workspace) withDoctorsBase(from, to string) string {
+	advice := w.interlock("doctor", "--url", from, "--second-url", to).exits(0, 1).output()
+	base := regexp.MustCompile(`second URL is (?:to be )?the new store, (?:as in a move back, )?set (token_base=\d+)`).FindStringSubmatch(advice)
 	if base == nil {
-		r.t.Fatalf("doctor names no base:\n%s", advice)
+		w.t.Fatalf("doctor names no base:\n%s", advice)
 	}
 	return catalog.WithQuery(to, base[1])
 }
