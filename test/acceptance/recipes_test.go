@@ -117,7 +117,7 @@ func localize(w *workspace, script string) string {
 			t.Fatalf("the recipe needs a server for %s://", store)
 		}
 		if urls[store] == "" {
-			d := deploy(t, stores[store], catalog.Options{Rights: []string{"+scan"}})
+			d := deploy(t, stores[store], catalog.Options{Rights: []string{"+scan", "+incr"}})
 			d.AwaitQuarantine(t)
 			urls[store] = d.URL
 		}
