@@ -56,7 +56,7 @@ func toInterlock(s syscall.Signal) func(*endingRun) {
 var jobEndings = []jobEnding{
 	{name: "COMMAND exits with 0", end: exits(0), fate: goOn},
 	{name: "COMMAND exits with an error, such as 3", end: exits(3), fate: goOn, code: 3},
-	{name: "COMMAND exits with an error under `--once-per`", end: exits(3), fate: terminated, code: 3, oncePer: true},
+	{name: "COMMAND exits with an error, such as 3, under `--once-per`", end: exits(3), fate: terminated, code: 3, oncePer: true},
 	{name: "COMMAND crashes with SIGSEGV", end: toCommand(syscall.SIGSEGV), fate: terminated, code: 139},
 	{name: "COMMAND gets SIGKILL, as from the OOM killer", end: toCommand(syscall.SIGKILL), fate: terminated, code: 137},
 	{name: "COMMAND is a script, and its last command gets SIGKILL", end: exits(137), fate: terminated, code: 137},
