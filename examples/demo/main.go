@@ -1,23 +1,24 @@
 //go:build unix
 
-// Command demo sells a shelf of items several times, each time guarded in a
-// different way, and shows which ways oversell.
+// Command demo shows why a lock that protects data needs a fencing token.
 //
 //	go run ./demo
 //	LOCK_URL=etcd://localhost:2379 DATABASE_URL=postgres://localhost/shop go run -tags servers ./demo
 //
-// The sellers are processes. Twice, one of them is stopped (SIGSTOP) between reading and
-// writing the stock, until its lock has expired and another has it. A paused machine or a
-// long garbage collection does the same to a service.
+// First it opens a config entry that is refused, and one that is accepted (config.go). Then three
+// processes sell the same stock with different protections (sale.go). Twice, one of them is paused
+// with SIGSTOP until its lock has expired. A paused virtual machine or a long garbage collection
+// does the same to a service.
 //
 // Without LOCK_URL the locks are in a Redis inside this program, and so is the stock
 // without DATABASE_URL. In Postgres the program drops and creates the tables
 // interlock_stock and interlock_stock_tokens.
 //
-// It exits with 1 if a safe way lost an update, or an unsafe one did not.
+// It exits with 1 if a safe protection oversold, or an unsafe one did not.
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -37,23 +38,23 @@ import (
 )
 
 const (
-	stock   = 30
-	sellers = 3
-	pauses  = 2 // in each way of selling
+	initialStock = 30
+	sellers      = 3
+	pauses       = 2 // with each protection
 )
 
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("demo: ")
 	if os.Getenv(sellerEnv) != "" {
-		if err := sell(context.Background(), os.Stdin, os.Stdout); err != nil {
-			log.Fatal("a seller: ", err)
+		if err := runSeller(context.Background(), os.Stdin, os.Stdout); err != nil {
+			log.Fatal("seller: ", err)
 		}
 		return
 	}
-	// SIGPIPE too: otherwise a stopped seller would outlive this process.
+	// SIGPIPE too: otherwise a paused seller would outlive this process.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
-	err := demo(ctx, os.Stdout, os.Getenv("LOCK_URL"), os.Getenv("DATABASE_URL"), ways)
+	err := demo(ctx, os.Stdout, os.Getenv("LOCK_URL"), os.Getenv("DATABASE_URL"), protections)
 	interrupted := ctx.Err() != nil
 	stop()
 	if interrupted {
@@ -64,16 +65,25 @@ func main() {
 	}
 }
 
-const intro = `%d sellers empty a shelf of %d, each way anew: read the stock, write it back less one.
-Twice a seller is stopped in between, as a paused machine would be, until its lock
-has run out after %v and another seller has it. Then it goes on, unaware.
+const (
+	salesIntro = `
+2. Three processes sell %d items. Twice, one is paused between reading and
+   writing the stock, until its lock has expired and another process has it.
 
-%-44s stock   sold  oversold  lost updates  refused writes
+   protection                                    sold  oversold  refused writes
 `
+	conclusion = `
+   A paused process cannot know that its lock has expired, so it writes anyway.
+   Each holder gets a higher fencing token, and the storage refuses older ones.
 
-// demo sells the shelf in each way, and prints a row for each.
-func demo(ctx context.Context, out io.Writer, lockURL, stockURL string, ways []way) error {
-	if lockURL+stockURL != "" && !slices.Contains(sql.Drivers(), "pgx") {
+Next, run "make compare" to see five real stores side by side, or read
+examples/demo/sale.go for the code of each row, and docs/start.md for your own.
+`
+)
+
+func demo(ctx context.Context, out io.Writer, lockURL, stockURL string, protections []protection) error {
+	usesServers := lockURL != "" || stockURL != ""
+	if usesServers && !slices.Contains(sql.Drivers(), "pgx") {
 		return errors.New("for LOCK_URL and DATABASE_URL, build in the clients of all stores: go run -tags servers ./demo")
 	}
 	redis := miniredis.NewMiniRedis()
@@ -82,86 +92,66 @@ func demo(ctx context.Context, out io.Writer, lockURL, stockURL string, ways []w
 		return err
 	}
 	defer redis.Close()
-	if lockURL == "" {
-		lockURL = "redis://" + redis.Addr() + "?fencing=counter"
-	}
-	if stockURL == "" {
-		stockURL = "redis://" + redis.Addr()
-	}
-	g, err := promise(ctx, lockURL)
-	if err != nil {
-		return err
-	}
-	if g.Backend == "memory" || g.Ends == lock.EndsProcess {
-		return fmt.Errorf("on %s no lock runs out while its holder is stopped: give LOCK_URL a server's", g.Backend)
-	}
-	s, err := openShelf(ctx, stockURL)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	if err := s.create(ctx); err != nil {
-		return err
-	}
-	team, err := hire(ctx, lockURL, stockURL)
-	if err != nil {
-		return err
-	}
-	defer team.dismiss()
+	redisURL := "redis://" + redis.Addr()
 
-	fmt.Fprintf(out, intro, sellers, stock, ttl(g), "")
-	results := make(map[string]result)
-	for _, w := range ways {
-		if w.token && g.Fencing == lock.FencingNone {
-			fmt.Fprintf(out, "%-44s (no tokens from %s)\n", w.title, g.Backend)
+	if err := showConfig(ctx, out, redisURL); err != nil {
+		return err
+	}
+	lockURL = cmp.Or(lockURL, redisURL+"?fencing=counter")
+	stockURL = cmp.Or(stockURL, redisURL)
+	return showSales(ctx, out, lockURL, stockURL, protections)
+}
+
+// showSales sells the whole stock with each protection, and prints a row for each.
+func showSales(ctx context.Context, out io.Writer, lockURL, stockURL string, protections []protection) error {
+	store, err := guaranteesOf(ctx, lockURL)
+	if err != nil {
+		return err
+	}
+	if store.Backend == "memory" || store.Ends != lock.EndsClock {
+		return fmt.Errorf("on this %s store a paused process keeps its lock: unset LOCK_URL, or set it to another store", store.Backend)
+	}
+	stock, err := openStorage(ctx, stockURL)
+	if err != nil {
+		return err
+	}
+	defer stock.Close()
+	if err := stock.create(ctx); err != nil {
+		return err
+	}
+	c, err := startSellers(ctx, lockURL, stockURL)
+	if err != nil {
+		return err
+	}
+	defer c.killSellers()
+
+	fmt.Fprintf(out, salesIntro, initialStock)
+	for _, p := range protections {
+		fmt.Fprintf(out, "   %-44s", p.name)
+		if p.token && store.Fencing == lock.FencingNone {
+			fmt.Fprintln(out, "  LOCK_URL needs fencing=counter")
 			continue
 		}
-		if terminal(out) {
-			fmt.Fprintf(out, "%-44s selling …", w.title)
-		}
-		r, err := team.empty(ctx, s, w)
-		if terminal(out) {
-			fmt.Fprint(out, "\r\x1b[K")
-		}
+		r, err := c.sellAll(ctx, stock, p)
 		if err != nil {
-			return fmt.Errorf("%s: %w", w.title, err)
+			fmt.Fprintln(out)
+			return fmt.Errorf("%s: %w", p.name, err)
 		}
-		fmt.Fprintf(out, "%-44s %5d  %5d  %8d  %12d  %14d\n", w.title, stock, r.sold, max(0, r.sold-stock), r.lost(), r.refused)
-		if w.safe != (r.lost() == 0) {
-			return fmt.Errorf("%s: %d updates were lost, which is not what this program says of it", w.title, r.lost())
+		fmt.Fprintf(out, "%6d%10d%16d\n", r.sold, r.oversold(), r.refused)
+		if p.safe != (r.oversold() == 0) {
+			return fmt.Errorf("%s: unexpected result: %d items were oversold", p.name, r.oversold())
 		}
-		results[w.name] = r
 	}
-	fmt.Fprintf(out, "\nThis proves: a lock alone sold %d that were not there, for a stopped seller cannot know that its lock has run out;\n", results["lock"].lost())
-	if g.Fencing == lock.FencingNone {
-		fmt.Fprintf(out, "against that only fencing tokens help. There are none from %s here; a Redis gives them with fencing=counter in its URL.\n", g.Backend)
-	} else {
-		fmt.Fprintf(out, "with a fencing token the storage refused its late writes, %d of them, and every sale counts.\n", results["fence"].refused)
-	}
+	fmt.Fprint(out, conclusion)
 	return nil
 }
 
-// promise returns what the store of the locks promises.
-func promise(ctx context.Context, url string) (lock.Guarantees, error) {
+func guaranteesOf(ctx context.Context, url string) (lock.Guarantees, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	l, err := lock.Open(ctx, url)
+	locker, err := lock.Open(ctx, url)
 	if err != nil {
 		return lock.Guarantees{}, err
 	}
-	return l.Guarantees(), l.Close()
-}
-
-// shortTTL is short, so that nobody waits long for a stopped seller's lock.
-var shortTTL = time.Second
-
-func ttl(g lock.Guarantees) time.Duration { return max(shortTTL, g.MinTTL) }
-
-func terminal(out io.Writer) bool {
-	f, ok := out.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return locker.Guarantees(), locker.Close()
 }

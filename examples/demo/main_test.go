@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	shortTTL = 4 * time.Second // on a busy machine too, only the stopped sellers lose their locks
+	ttl = 4 * time.Second // on a busy machine too, only the paused sellers lose their locks
 	if os.Getenv(sellerEnv) != "" {
 		main()
 		return
@@ -24,13 +25,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// run calls demo, which fails if a safe way loses an update, or an unsafe one does not.
-func run(t *testing.T, lockURL, stockURL string, ways []way) string {
+// run calls demo, which fails if a safe protection oversells, or an unsafe one does not.
+func run(t *testing.T, lockURL, stockURL string, protections []protection) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	var out strings.Builder
-	err := demo(ctx, &out, lockURL, stockURL, ways)
+	err := demo(ctx, &out, lockURL, stockURL, protections)
 	t.Logf("\n%s", out.String())
 	if err != nil {
 		t.Fatal(err)
@@ -40,8 +41,12 @@ func run(t *testing.T, lockURL, stockURL string, ways []way) string {
 
 func TestDemo_Long(t *testing.T) {
 	t.Parallel()
-	if out := run(t, "", "", ways); !strings.Contains(out, "This proves: a lock alone sold 2 that") {
-		t.Error("it does not say what it proves")
+	out := run(t, "", "", protections)
+	if want := `(?s)Refused: .*Accepted: .* a lock +32 +2 +0\n.*before the read +30 +0 +2\n.*make compare`; !regexp.MustCompile(want).MatchString(out) {
+		t.Errorf("the output does not match %s", want)
+	}
+	if strings.Count(out, "\n") > 28 || regexp.MustCompile(`.{81}`).MatchString(out) {
+		t.Error("the output does not fit 28 lines of 80 characters")
 	}
 }
 
@@ -50,12 +55,12 @@ func TestSwapped_Long(t *testing.T) {
 	t.Parallel()
 	db := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true})
 	etcd := testserver.NeedEtcd(t, testserver.EtcdOptions{})
-	run(t, etcd.URL(), db.URL(), []way{ways[1], ways[4], ways[5]})
+	run(t, etcd.URL(), db.URL(), []protection{protections[1], protections[4], protections[5]})
 }
 
-func TestLocksThatDoNotRunOut(t *testing.T) {
+func TestDemo_LocksThatDoNotExpire_AreRefused(t *testing.T) {
 	for _, url := range []string{"memory://x", "file://" + t.TempDir()} {
-		if err := demo(t.Context(), os.Stdout, url, "", ways); err == nil || !strings.Contains(err.Error(), "LOCK_URL") {
+		if err := demo(t.Context(), t.Output(), url, "", protections); err == nil || !strings.Contains(err.Error(), "LOCK_URL") {
 			t.Errorf("%s: %v", url, err)
 		}
 	}

@@ -14,70 +14,70 @@ import (
 	"github.com/interlock-go/lock/fence/redisfence"
 )
 
-// shelf stores the stock.
-type shelf interface {
+// storage keeps the number of items in stock.
+type storage interface {
 	create(ctx context.Context) error // removes the data of an earlier run
 	read(ctx context.Context) (int, error)
 	write(ctx context.Context, n int) error
-	writeIf(ctx context.Context, was, n int) error                  // errRefused if the stock is not as it was
-	raise(ctx context.Context, token lock.Token) error              // from now on, smaller tokens are refused
+	compareAndSet(ctx context.Context, old, n int) error            // errRefused if the stock is no longer old
+	raiseToken(ctx context.Context, token lock.Token) error         // from now on, smaller tokens are refused
 	writeFenced(ctx context.Context, token lock.Token, n int) error // fence.ErrStale for a smaller token
 	Close() error
 }
 
-func openShelf(ctx context.Context, url string) (shelf, error) {
+func openStorage(ctx context.Context, url string) (storage, error) {
 	if strings.HasPrefix(url, "redis://") {
 		o, err := goredis.ParseURL(url)
 		if err != nil {
 			return nil, err
 		}
-		return redisShelf{goredis.NewClient(o)}, nil
+		return redisStorage{goredis.NewClient(o)}, nil
 	}
 	db, err := sql.Open("pgx", url)
 	if err != nil {
 		return nil, err
 	}
-	return sqlShelf{db}, db.PingContext(ctx)
+	return sqlStorage{db}, db.PingContext(ctx)
 }
 
-// redisShelf keeps the stock under one key.
-type redisShelf struct{ *goredis.Client }
+// redisStorage keeps the stock under one key.
+type redisStorage struct{ *goredis.Client }
 
 const key = "interlock-demo-stock"
 
-var compareAndSet = goredis.NewScript(`
+var compareAndSetScript = goredis.NewScript(`
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 redis.call('SET', KEYS[1], ARGV[2])
 return 1`)
 
-func (r redisShelf) create(context.Context) error { return nil }
+func (r redisStorage) create(context.Context) error { return nil }
 
-func (r redisShelf) read(ctx context.Context) (int, error) { return r.Get(ctx, key).Int() }
+func (r redisStorage) read(ctx context.Context) (int, error) { return r.Get(ctx, key).Int() }
 
-func (r redisShelf) write(ctx context.Context, n int) error { return r.Set(ctx, key, n, 0).Err() }
+func (r redisStorage) write(ctx context.Context, n int) error { return r.Set(ctx, key, n, 0).Err() }
 
-func (r redisShelf) writeIf(ctx context.Context, was, n int) error {
-	done, err := compareAndSet.Run(ctx, r, []string{key}, was, n).Bool()
+func (r redisStorage) compareAndSet(ctx context.Context, old, n int) error {
+	done, err := compareAndSetScript.Run(ctx, r, []string{key}, old, n).Bool()
 	if err == nil && !done {
 		err = errRefused
 	}
 	return err
 }
 
-func (r redisShelf) raise(ctx context.Context, token lock.Token) error {
+func (r redisStorage) raiseToken(ctx context.Context, token lock.Token) error {
 	return redisfence.Raise(ctx, r, key, token)
 }
 
-func (r redisShelf) writeFenced(ctx context.Context, token lock.Token, n int) error {
+func (r redisStorage) writeFenced(ctx context.Context, token lock.Token, n int) error {
 	return redisfence.Set(ctx, r, key, token, key, n)
 }
 
-// sqlShelf keeps the stock in a table with one row.
-type sqlShelf struct{ *sql.DB }
+// sqlStorage keeps the stock in a table with one row.
+type sqlStorage struct{ *sql.DB }
 
 var tokens = fence.Postgres.Table("interlock_stock_tokens")
 
-func (s sqlShelf) create(ctx context.Context) error {
+func (s sqlStorage) create(ctx context.Context) error {
 	_, err := s.ExecContext(ctx, `DROP TABLE IF EXISTS interlock_stock, interlock_stock_tokens;
 		CREATE TABLE interlock_stock (n BIGINT NOT NULL);
 		INSERT INTO interlock_stock VALUES (0)`)
@@ -87,18 +87,18 @@ func (s sqlShelf) create(ctx context.Context) error {
 	return tokens.Migrate(ctx, s.DB)
 }
 
-func (s sqlShelf) read(ctx context.Context) (n int, err error) {
+func (s sqlStorage) read(ctx context.Context) (n int, err error) {
 	err = s.QueryRowContext(ctx, "SELECT n FROM interlock_stock").Scan(&n)
 	return n, err
 }
 
-func (s sqlShelf) write(ctx context.Context, n int) error {
+func (s sqlStorage) write(ctx context.Context, n int) error {
 	_, err := s.ExecContext(ctx, "UPDATE interlock_stock SET n = $1", n)
 	return err
 }
 
-func (s sqlShelf) writeIf(ctx context.Context, was, n int) error {
-	r, err := s.ExecContext(ctx, "UPDATE interlock_stock SET n = $1 WHERE n = $2", n, was)
+func (s sqlStorage) compareAndSet(ctx context.Context, old, n int) error {
+	r, err := s.ExecContext(ctx, "UPDATE interlock_stock SET n = $1 WHERE n = $2", n, old)
 	if err != nil {
 		return err
 	}
@@ -108,11 +108,11 @@ func (s sqlShelf) writeIf(ctx context.Context, was, n int) error {
 	return errRefused
 }
 
-func (s sqlShelf) raise(ctx context.Context, token lock.Token) error {
+func (s sqlStorage) raiseToken(ctx context.Context, token lock.Token) error {
 	return tokens.Raise(ctx, s.DB, key, token)
 }
 
-func (s sqlShelf) writeFenced(ctx context.Context, token lock.Token, n int) error {
+func (s sqlStorage) writeFenced(ctx context.Context, token lock.Token, n int) error {
 	return tokens.Write(ctx, s.DB, key, token, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, "UPDATE interlock_stock SET n = $1", n)
 		return err
