@@ -24,9 +24,9 @@
 // be far better than those between processes. The report says so.
 //
 // After a warm-up, the stores take turns at each measurement, so that other load on the
-// machine affects them alike. The report names the differences that may be noise. Compare
+// machine affects them alike. The report marks the differences that may be noise. Compare
 // ratios, not absolute times, and only between stores whose guarantees you accept. The
-// [guide] explains the report's columns.
+// [guide] has a sample.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/testing.md#compare-stores
 package evaluate
@@ -46,7 +46,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-// Options configure [Compare]. The zero value takes about five seconds for each Locker.
+// Options configure [Compare]. The zero value takes about six seconds for each Locker.
 // A warm-up adds up to a quarter to the time of the rounds.
 type Options struct {
 	Rounds  int           // 7 if 0; the spread needs at least 5
@@ -82,7 +82,7 @@ type Options struct {
 type Result struct {
 	Name       string
 	Guarantees lock.Guarantees
-	TTL        time.Duration
+	TTL        time.Duration // of the measured locks
 
 	P50, P99   time.Duration // the median and 99th percentile of one caller's pairs, without contention
 	Many       float64       // pairs a second by Options.Callers, each with its own name
@@ -94,10 +94,19 @@ type Result struct {
 
 	Failed error // the last error; what could not be measured is 0
 
-	// P50, P99 and Many with [lock.WithToken], which the other measurements do not pass.
-	// They are 0 if the Locker has no fencing tokens.
+	// P50, P99, Many, OneName and HandOff with [lock.WithToken], which the other measurements
+	// do not pass. They are 0 if the Locker has no fencing tokens.
 	TokenP50, TokenP99 time.Duration
 	TokenMany          float64
+	TokenOneName       float64
+	TokenHandOff       time.Duration
+
+	// ConfiguredTTL is the Locker's own TTL, which the measurements do not use. It is 0 if the
+	// store is not open, or the Locker is a wrapper without an Unwrap method. The two fields
+	// after it are not known then.
+	ConfiguredTTL        time.Duration
+	EndsWithConnection   bool // a broken connection frees the lock, although its holder lives
+	RecoveryGrowsWithTTL bool // a crashed holder's lock stays until it expires
 }
 
 // Report is the result of [Compare].

@@ -69,7 +69,7 @@ func TestCompare(t *testing.T) {
 		}
 	}
 	text := r.String()
-	for _, says := range []string{"TOKENS", "volatile", "FIFO", "hand-off", "4 callers/s", "1m0s", "a+token", r.Host} {
+	for _, says := range []string{"Fencing tokens", "volatile", "FIFO", "Hand-off", "4 callers", "1min", "with tokens", r.Host} {
 		if !strings.Contains(text, says) {
 			t.Errorf("the table does not say %q:\n%s", says, text)
 		}
@@ -179,6 +179,9 @@ func TestTokensAreMeasuredSeparately(t *testing.T) {
 			if x := r.Results[i]; x.Failed != nil || x.P50 != 2*time.Millisecond || x.TokenP50 != want || x.TokenMany >= x.Many {
 				t.Errorf("want 2ms, and %v with a token: %+v", want, x)
 			}
+		}
+		if x := r.Results[0]; x.TokenHandOff != x.HandOff+4*time.Millisecond || x.TokenOneName == 0 || x.TokenOneName > x.OneName/2 {
+			t.Errorf("want a busy lock that takes 4ms longer with a token: %+v", x)
 		}
 	})
 }

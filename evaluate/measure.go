@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/benchtable"
 	"github.com/interlock-go/lock/internal/engine/optional"
 )
 
@@ -26,8 +27,6 @@ type benchmark struct {
 	grants  atomic.Int64   // shows the watchdog that a measurement goes on
 
 	plain, token *row
-	handOffs     []time.Duration
-	jain         []float64
 	turns        []Turn
 }
 
@@ -35,12 +34,29 @@ func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
 	notOpen := optional.NotOpen(l) // first: the Guarantees are unknown until it is nil
 	g := l.Guarantees()
 	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, givenUp: notOpen}
-	b.plain, b.token = newRow(b, name), newRow(b, name+"+token", lock.WithToken())
+	b.plain, b.token = newRow(b, name), newRow(b, name+benchtable.TokenSuffix, lock.WithToken())
 	b.result = Result{Name: name, Guarantees: g, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
+	b.result.describe(l)
 	if peer := o.Peers[name]; peer != nil {
 		b.lockers[1] = peer
 	}
 	return b
+}
+
+// describe sets the facts that the Guarantees lack. During a move a lock needs both stores, so
+// the drawbacks of each count.
+func (r *Result) describe(l lock.Locker) {
+	ttl, stores := optional.SetupOf(l)
+	r.ConfiguredTTL = ttl
+	for _, store := range stores {
+		switch {
+		case store.Ends == lock.EndsProcess:
+		case store.Tied, store.Ends == lock.EndsSession:
+			r.EndsWithConnection = true
+		default:
+			r.RecoveryGrowsWithTTL = true
+		}
+	}
 }
 
 func (b *benchmark) addTo(r *Report) {
@@ -48,7 +64,10 @@ func (b *benchmark) addTo(r *Report) {
 	x.Failed = cmp.Or(b.givenUp, x.Failed)
 	x.P50, x.P99, x.Many = b.plain.duration(columnP50), quantile(b.plain.pairs, 0.99), median(b.plain.rates[b.Callers])
 	x.TokenP50, x.TokenP99, x.TokenMany = b.token.duration(columnP50), quantile(b.token.pairs, 0.99), median(b.token.rates[b.Callers])
-	x.OneName, x.Jain, x.HandOff = measured(b.plain.figures[columnOneName]), measured(b.jain), b.plain.duration(columnHandOff)
+	x.OneName, x.Jain, x.HandOff = measured(b.plain.figures[columnOneName]), measured(b.plain.jain), b.plain.duration(columnHandOff)
+	x.LongestOne = b.plain.longestWait
+	x.TokenOneName = measured(b.token.figures[columnOneName])
+	x.TokenHandOff = b.token.duration(columnHandOff)
 	r.Results, r.Turns[x.Name] = append(r.Results, x), b.turns
 	for _, callers := range slices.Sorted(maps.Keys(b.plain.rates)) {
 		r.Rates[x.Name] = append(r.Rates[x.Name], Rate{callers, median(b.plain.rates[callers])})
@@ -150,11 +169,11 @@ func (r *row) throughput(ctx context.Context, callers int) (float64, error) {
 	return l.rate, err
 }
 
-func (b *benchmark) contended(ctx context.Context) error {
-	l, err := b.repeat(b.Callers, func(caller int) error { return b.pair(ctx, caller%2, "contended") })
-	b.plain.record(columnOneName, l.rate)
-	b.jain = append(b.jain, l.jain)
-	b.result.LongestOne = max(b.result.LongestOne, l.longest)
+func (r *row) contended(ctx context.Context) error {
+	l, err := r.repeat(r.Callers, func(caller int) error { return r.pair(ctx, caller%2, "contended", r.opts...) })
+	r.record(columnOneName, l.rate)
+	r.jain = append(r.jain, l.jain)
+	r.longestWait = max(r.longestWait, l.longest)
 	return err
 }
 
@@ -187,13 +206,13 @@ func (b *benchmark) sampleTurns(ctx context.Context) error {
 
 // timeWaiter gives a waiter time to queue for a held lock, calls free, and returns how much
 // later the waiter had the lock.
-func (b *benchmark) timeWaiter(ctx context.Context, client int, name string, queueTime time.Duration, free func() error) (time.Duration, error) {
+func (r *row) timeWaiter(ctx context.Context, client int, name string, queueTime time.Duration, free func() error) (time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var granted time.Time
 	done := make(chan error, 1)
 	go func() {
-		h, err := b.acquire(ctx, client, name)
+		h, err := r.acquire(ctx, client, name, r.opts...)
 		if granted = time.Now(); err == nil {
 			err = h.Release(ctx)
 		}
@@ -211,21 +230,21 @@ func (b *benchmark) timeWaiter(ctx context.Context, client int, name string, que
 	return granted.Sub(began), nil
 }
 
-func (b *benchmark) handOff(ctx context.Context) error {
-	earlier := len(b.handOffs)
-	_, err := b.repeat(1, func(int) error {
-		from := len(b.handOffs) % 2
-		h, err := b.acquire(ctx, from, "hand-off")
+func (r *row) handOff(ctx context.Context) error {
+	earlier := len(r.handOffs)
+	_, err := r.repeat(1, func(int) error {
+		from := len(r.handOffs) % 2
+		h, err := r.acquire(ctx, from, "hand-off", r.opts...)
 		if err != nil {
 			return err
 		}
-		took, err := b.timeWaiter(ctx, 1-from, "hand-off", 10*time.Millisecond, func() error { return h.Release(ctx) })
+		took, err := r.timeWaiter(ctx, 1-from, "hand-off", 10*time.Millisecond, func() error { return h.Release(ctx) })
 		if err == nil {
-			b.handOffs = append(b.handOffs, took)
+			r.handOffs = append(r.handOffs, took)
 		}
 		return err
 	})
-	b.plain.record(columnHandOff, float64(quantile(b.handOffs[earlier:], 0.5)))
+	r.record(columnHandOff, float64(quantile(r.handOffs[earlier:], 0.5)))
 	return err
 }
 
@@ -242,6 +261,6 @@ func (b *benchmark) recovery(ctx context.Context) error {
 	// A standby has waited for a while when its holder dies. On Postgres it has seen the holder's
 	// session by then, and leaves the lock unused for a second after that ends.
 	queueTime := min(time.Second, b.result.TTL/2)
-	b.result.Recovery, err = b.timeWaiter(ctx, 0, "dies", queueTime, kill)
+	b.result.Recovery, err = b.plain.timeWaiter(ctx, 0, "dies", queueTime, kill)
 	return err
 }

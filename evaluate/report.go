@@ -4,54 +4,30 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
-	"time"
+
+	"github.com/interlock-go/lock/internal/benchtable"
 )
 
-// String returns the report as tables: the guarantees, the costs, and the costs with
-// fencing tokens. Below them it names the differences that may be noise, the Lockers that had
-// no peer, and those that failed.
+// String returns the report as a table with a column for each Locker: its guarantees, features
+// and speed. Differences that may be noise are marked. Below the table it explains the rows, and
+// names the servers, the Lockers that had no peer, and those that failed.
+//
+// The text is for people. Programs should read Results.
 func (r *Report) String() string {
 	var b strings.Builder
-	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	server := ""
-	if len(r.Options.Servers) > 0 {
-		server = "SERVER"
-	}
-	fmt.Fprintln(t, "\tTOKENS\tENDS BY\tORDER\tSURVIVES\t"+server)
+	b.WriteString(benchtable.New(r.Results, r.Ties, r.Options.Callers).Text())
+	fmt.Fprintf(&b, "\nMeasured on %s.\n", r.Host)
 	for _, x := range r.Results {
-		if !x.wasOpen() {
-			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t%s\n", x.Name, r.Options.Servers[x.Name])
-			continue
-		}
-		g, order := x.Guarantees, "none"
-		if g.FIFO {
-			order = "FIFO"
-		}
-		fmt.Fprintf(t, "%s\t%v\t%v\t%s\t%v\t%s\n", x.Name, g.Fencing, g.Ends, order, g.Survives, r.Options.Servers[x.Name])
-	}
-	_ = t.Flush() // into memory
-	t = tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(t, "\n\tp50\tp99\t%d callers/s\thand-off\tone name/s\tJain\tlongest wait\trecovery\tTTL\t\n", r.Options.Callers)
-	for _, x := range r.Results {
-		ttl := "-"
-		if x.wasOpen() {
-			ttl = x.TTL.String()
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", x.Name, short(x.P50), short(x.P99), count(x.Many), short(x.HandOff),
-			count(x.OneName), ratio(x.Jain), short(x.LongestOne), short(x.Recovery), ttl)
-	}
-	for _, x := range r.Results {
-		if x.TokenP50 > 0 {
-			fmt.Fprintf(t, "%s+token\t%s\t%s\t%s\t\n", x.Name, short(x.TokenP50), short(x.TokenP99), count(x.TokenMany))
+		if server := r.Options.Servers[x.Name]; server != "" {
+			fmt.Fprintf(&b, "  %s at %s\n", x.Name, server)
 		}
 	}
-	_ = t.Flush()
-	fmt.Fprintf(&b, "\nOnly rows with +token ask for fencing tokens. Measured on %s.\n", r.Host)
-	b.WriteString(r.SpreadNote())
+	if r.Options.Rounds < minRounds {
+		b.WriteString(r.SpreadNote())
+	}
 	if names := r.withoutPeer(); len(names) > 0 {
-		fmt.Fprintf(&b, "No peer for %s: hand-off, one name/s, Jain and longest wait were measured within one Locker.\n"+
-			"They can be far worse between processes. To measure that, put a second Locker in Options.Peers.\n", strings.Join(names, ", "))
+		fmt.Fprintf(&b, "No peer for %s: the busy lock was measured within one Locker.\n"+
+			"It can be far slower between processes. To measure that, put a second Locker in Options.Peers.\n", strings.Join(names, ", "))
 	}
 	for _, x := range r.Results {
 		if x.Failed != nil {
@@ -77,35 +53,4 @@ func (r *Report) withoutPeer() (names []string) {
 func (r *Report) Write(w io.Writer) error {
 	_, err := io.WriteString(w, r.String())
 	return err
-}
-
-// short is a duration with three digits, and "-" for none.
-func short(d time.Duration) string {
-	switch {
-	case d == 0:
-		return "-"
-	case d < time.Microsecond:
-		return d.String()
-	case d < time.Millisecond:
-		return fmt.Sprintf("%dµs", d.Microseconds())
-	case d < 10*time.Millisecond:
-		return fmt.Sprintf("%.2fms", d.Seconds()*1e3)
-	case d < time.Second:
-		return fmt.Sprintf("%.0fms", d.Seconds()*1e3)
-	}
-	return fmt.Sprintf("%.1fs", d.Seconds())
-}
-
-func count(n float64) string {
-	if n == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%.0f", n)
-}
-
-func ratio(n float64) string {
-	if n == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%.2f", n)
 }

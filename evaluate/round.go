@@ -26,6 +26,10 @@ type row struct {
 	pairs   []time.Duration
 	rates   map[int][]float64    // by the number of callers
 	figures map[string][]float64 // by column, one for each round; 0 if it was not measured
+
+	handOffs    []time.Duration
+	jain        []float64
+	longestWait time.Duration
 }
 
 func newRow(b *benchmark, name string, opts ...lock.Option) *row {
@@ -120,11 +124,11 @@ func runRound(ctx context.Context, rows []*row, o *Options) {
 		r.record(columnP50, float64(quantile(pairs[r], 0.5)))
 		r.record(columnMany, rate)
 	}
-	for _, b := range all {
-		b.run(ctx, b.contended)
+	for _, r := range rows {
+		r.run(ctx, r.contended)
 	}
-	for _, b := range all {
-		b.run(ctx, b.handOff)
+	for _, r := range rows {
+		r.run(ctx, r.handOff)
 	}
 }
 

@@ -99,8 +99,16 @@ func TestCompare_TwoEqualStoresAndASlowerOne_OnlyTheEqualTie(t *testing.T) {
 				fast := func(string) time.Duration { return 2*time.Millisecond + machine(time.Since(start)) }
 				r := compareDelays(t, Options{}, fast, fast, func(string) time.Duration { return fast("") * 3 / 2 })
 				const equal = "a and a+token; a and b; a and b+token; a+token and b; a+token and b+token; b and b+token; c and c+token\n"
-				if want := "  p50: " + equal + "  callers/s: " + equal + "  hand-off: a and b\n  one name/s: a and b\n"; !strings.Contains(r.String(), want) {
-					t.Errorf("got:\n%v\nwant:\n%s", r, want)
+				if want := "  p50: " + equal + "  callers/s: " + equal; !strings.Contains(r.SpreadNote(), want) {
+					t.Errorf("got:\n%v\nwant:\n%s", r.SpreadNote(), want)
+				}
+				for _, column := range []string{columnHandOff, columnOneName} {
+					for _, suffix := range []string{"", "+token"} {
+						tied := func(a, b string) bool { return slices.Contains(r.Ties, Tie{column, a + suffix, b + suffix}) }
+						if !tied("a", "b") || tied("a", "c") || tied("b", "c") {
+							t.Errorf("%s%s: want only a and b to tie:\n%s", column, suffix, r.SpreadNote())
+						}
+					}
 				}
 			})
 		})
@@ -108,7 +116,7 @@ func TestCompare_TwoEqualStoresAndASlowerOne_OnlyTheEqualTie(t *testing.T) {
 }
 
 func TestCompare_WithWarmUp_TakesAboutTheTimeAskedFor(t *testing.T) {
-	const measurements = 7 // of a round with two callers
+	const measurements = 9 // of a round with two callers
 	virtualtime.Test(t, func(t *testing.T) {
 		for _, rounds := range []int{1, 7} {
 			start, asked := time.Now(), time.Duration(rounds*measurements+1)*200*time.Millisecond
@@ -119,8 +127,8 @@ func TestCompare_WithWarmUp_TakesAboutTheTimeAskedFor(t *testing.T) {
 		}
 		start := time.Now()
 		compareDelays(t, Options{Rounds: 1}, constant(time.Second))
-		if took := time.Since(start); took > 25*time.Second {
-			t.Errorf("with pairs of 1s it took %v, want 11 pairs each for the warm-up and the round, and 2 turns", took)
+		if took := time.Since(start); took > 33*time.Second {
+			t.Errorf("with pairs of 1s it took %v, want 15 pairs each for the warm-up and the round, and 2 turns", took)
 		}
 	})
 }

@@ -5,9 +5,11 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/interlock-go/lock/internal/benchtable"
 )
 
-// Tie names two rows of a report that it cannot rank in one column: their difference is
+// Tie names two Lockers that a report cannot rank by one measurement: their difference is
 // within its own spread between the rounds.
 type Tie struct {
 	Column string `json:"column"` // "p50", "callers/s", "hand-off" or "one name/s"
@@ -16,10 +18,10 @@ type Tie struct {
 }
 
 const (
-	columnP50     = "p50"
-	columnMany    = "callers/s"
-	columnHandOff = "hand-off"
-	columnOneName = "one name/s"
+	columnP50     = benchtable.ColumnP50
+	columnMany    = benchtable.ColumnMany
+	columnHandOff = benchtable.ColumnHandOff
+	columnOneName = benchtable.ColumnOneName
 
 	// minRounds are needed to estimate a spread.
 	minRounds = 5
@@ -72,7 +74,7 @@ func measured(figures []float64) float64 {
 	return median(slices.DeleteFunc(slices.Clone(figures), func(f float64) bool { return f == 0 }))
 }
 
-// SpreadNote describes r.Ties in some lines of text. [Report.String] includes it.
+// SpreadNote lists r.Ties in some lines of text. [Report.String] only marks them in its table.
 func (r *Report) SpreadNote() string {
 	if r.Options.Rounds < minRounds {
 		return fmt.Sprintf("Any difference may be noise: it takes %d rounds to estimate the spread, and this run had %d.\n", minRounds, r.Options.Rounds)

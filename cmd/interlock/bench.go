@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -28,14 +27,17 @@ import (
 )
 
 const benchLong = `Bench runs the same workload on several stores in turn, and prints the results beside
-each store's guarantees.
+each store's guarantees and features.
 
-It measures latency and throughput with and without fencing tokens, hand-off between
-clients, contention on one lock, and recovery after a holder is killed. Compare ratios,
-not absolute times, and only between stores whose guarantees you accept.
+It measures free locks and one busy lock, with and without fencing tokens, and the
+recovery after a holder is killed. Compare ratios, not absolute times, and only between
+stores whose guarantees you accept.
 
-A warm-up comes first. With 5 rounds or more, the report names the differences that are
-within their own spread, and so may be noise.
+To keep the run short, its locks have the TTL of --ttl, not that of the URL, and no grace.
+The report shows both TTLs, and says whether recovery grows with the TTL.
+
+A warm-up comes first. With 5 rounds or more, the report marks the differences that are
+within their own spread, and so may be noise. Equal URLs are measured once.
 
 Its locks are named bench/..., and are all released. Other users can see a password in
 an argument, but not in LOCK_URL.
@@ -92,7 +94,7 @@ func newBench(code *int) *cobra.Command {
 	f.IntVar(&w.Callers, "callers", 16, "goroutines in the concurrent measurements")
 	f.Var((*durationFlag)(&w.TTL), "ttl", "time to live (default 2s, or the store's minimum)")
 	f.StringVar(&page, "html", "", "write an HTML report to this file")
-	f.BoolVar(&asJSON, "json", false, "print JSON instead of tables, with times in seconds")
+	f.BoolVar(&asJSON, "json", false, "print JSON instead of the table, with times in seconds")
 	return cmd
 }
 
@@ -108,18 +110,22 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 	if format.IsTerminal(os.Stderr) {
 		w.Progress = func(what string) { fmt.Fprint(os.Stderr, "\r\x1b[K", what) }
 	}
-	r, err := measure(ctx, targets, w)
+	r, entries, err := measure(ctx, targets, w)
 	w.Progress("")
 	if err != nil {
 		return err
 	}
+	shown := benchreport.New(r, entries...)
 	if asJSON {
-		err = json.NewEncoder(out).Encode(benchreport.New(r))
+		err = shown.WriteJSON(out)
 	} else {
 		err = r.Write(out)
+		for _, note := range shown.SameURL() {
+			fmt.Fprintln(out, note)
+		}
 	}
 	if page != nil {
-		err = errors.Join(err, page.Truncate(0), benchreport.New(r).WritePage(page))
+		err = errors.Join(err, page.Truncate(0), shown.WritePage(page))
 	}
 	for _, x := range r.Results {
 		if x.Failed != nil {
@@ -130,23 +136,29 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 }
 
 // measure opens two Lockers on each store, and returns the results in the order of targets.
-func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*evaluate.Report, error) {
+func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*evaluate.Report, []benchreport.Entry, error) {
 	all, closeAll, err := openTargets(ctx, targets)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer closeAll()
 	var names []string
+	var entries []benchreport.Entry
 	var failed []evaluate.Result
 	lockers, urlOf := map[string]lock.Locker{}, map[string]string{}
 	o.Peers, o.Servers = map[string]lock.Locker{}, map[string]string{}
 	for _, s := range all {
 		name := s.nameBeside(names)
 		names = append(names, name)
+		if s.sameAs != nil {
+			entries = append(entries, benchreport.Entry{Name: name, SameURLAs: names[slices.Index(all, s.sameAs)]})
+			continue
+		}
+		entries = append(entries, benchreport.Entry{Name: name})
 		if s.err == nil {
 			lockers[name], o.Peers[name], urlOf[name] = s.locker, s.peer, s.url
 		} else {
-			failed = append(failed, evaluate.Result{Name: name, Failed: s.err})
+			failed = append(failed, evaluate.Result{Name: name, Guarantees: lock.Guarantees{Backend: s.backend()}, Failed: s.err})
 		}
 		if server := serverOf(s.url); server != "" {
 			o.Servers[name] = server
@@ -161,11 +173,11 @@ func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*e
 	}
 	r, err := evaluate.Compare(ctx, lockers, o)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	r.Results = append(r.Results, failed...)
 	slices.SortFunc(r.Results, func(a, b evaluate.Result) int { return slices.Index(names, a.Name) - slices.Index(names, b.Name) })
-	return r, nil
+	return r, entries, nil
 }
 
 // serverOf returns the hosts, the endpoint or the socket in url.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,16 +67,21 @@ type benchStore struct {
 
 	locker, peer lock.Locker
 	err          error
+	sameAs       *benchStore // an earlier target with the same URL; this one is then not opened
 }
 
 // openTargets opens all stores at once, and closes them so: both take seconds on a dead one. It
 // fails if a URL is wrong, or no store opens.
 func openTargets(ctx context.Context, targets []benchTarget) (all []*benchStore, closeAll func(), err error) {
 	var calls sync.WaitGroup
+	byURL := map[string]*benchStore{}
 	for _, target := range targets {
-		s := &benchStore{benchTarget: target}
+		s := &benchStore{benchTarget: target, sameAs: byURL[target.url]}
 		all = append(all, s)
-		calls.Go(func() { s.err = s.open(ctx) })
+		if s.sameAs == nil {
+			byURL[target.url] = s
+			calls.Go(func() { s.err = s.open(ctx) })
+		}
 	}
 	calls.Wait()
 	closeAll = func() {
@@ -88,9 +94,9 @@ func openTargets(ctx context.Context, targets []benchTarget) (all []*benchStore,
 		}
 		calls.Wait()
 	}
-	noneOpen := !slices.ContainsFunc(all, func(s *benchStore) bool { return s.err == nil })
+	noneOpen := !slices.ContainsFunc(all, func(s *benchStore) bool { return s.sameAs == nil && s.err == nil })
 	for _, s := range all {
-		if noneOpen || isMisuse(s.err) {
+		if isFatal := noneOpen || isMisuse(s.err); isFatal && s.sameAs == nil {
 			err = errors.Join(err, ofStore(s.position, s.err))
 		}
 	}
@@ -112,17 +118,21 @@ func (s *benchStore) open(ctx context.Context) (err error) {
 	return err
 }
 
+// backend returns the name of the store, or its URL's scheme if it did not open.
+func (s *benchStore) backend() string {
+	switch {
+	case s.sameAs != nil:
+		return s.sameAs.backend()
+	case s.err == nil:
+		return s.locker.Guarantees().Backend
+	}
+	u, _ := driver.ParseURL(s.url) // open has checked it
+	return u.Scheme
+}
+
 // nameBeside returns a name for the report that is not taken.
 func (s *benchStore) nameBeside(taken []string) string {
-	base := s.name
-	switch {
-	case base != "":
-	case s.err == nil:
-		base = s.locker.Guarantees().Backend
-	default:
-		u, _ := driver.ParseURL(s.url) // open has checked it
-		base = u.Scheme
-	}
+	base := cmp.Or(s.name, s.backend())
 	name := base
 	for n := 2; slices.Contains(taken, name); n++ {
 		name = fmt.Sprintf("%s-%d", base, n)

@@ -14,6 +14,7 @@ import (
 	"github.com/go-analyze/charts"
 
 	"github.com/interlock-go/lock/evaluate"
+	"github.com/interlock-go/lock/internal/benchtable"
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
@@ -34,11 +35,12 @@ type store struct {
 func (r *Report) WritePage(w io.Writer) error {
 	page := struct {
 		Made                   string
-		Table                  []section
+		Table                  benchtable.Table
+		SameURL                []string
 		Stores                 []store
 		Latency, Rates, Deaths template.HTML
 	}{Made: fmt.Sprintf("%s · %s · %d rounds of %v · %d callers", time.Now().Format("2 January 2006"),
-		r.Host, r.Rounds, r.For, r.Callers), Table: r.table()}
+		r.Host, r.Rounds, r.For, r.Callers), Table: r.table, SameURL: r.SameURL()}
 	for i, x := range r.Stores {
 		s := store{Result: x, Color: i % len(colors)}
 		if len(x.Turns) > 0 {
@@ -58,7 +60,7 @@ func (r *Report) WritePage(w io.Writer) error {
 	if page.Rates, err = rates(r.Stores); err != nil {
 		return err
 	}
-	if page.Deaths, err = bars(r.Stores, []string{"recovery", "TTL"}, func(x *Result) []torture.Seconds {
+	if page.Deaths, err = bars(r.Stores, []string{"recovery", "TTL of the test"}, func(x *Result) []torture.Seconds {
 		return []torture.Seconds{x.Recovery, x.TTL}
 	}); err != nil {
 		return err
@@ -69,7 +71,7 @@ func (r *Report) WritePage(w io.Writer) error {
 // withTokenRows follows each store with a row for its latency with fencing tokens.
 func withTokenRows(stores []*Result) (rows []*Result) {
 	for _, x := range stores {
-		rows = append(rows, x, &Result{Name: x.Name + tokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
+		rows = append(rows, x, &Result{Name: x.Name + benchtable.TokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
 	}
 	return rows
 }
@@ -140,7 +142,7 @@ func bars(results []*Result, legend []string, of func(*Result) []torture.Seconds
 	o.Padding = charts.NewBox(8, 8, 60, 8) // the labels of the longest bars
 	for i := range o.SeriesList {
 		o.SeriesList[i].Label = charts.SeriesLabel{Show: new(true), FontStyle: text, ValueFormatter: func(v float64) string {
-			return torture.Seconds(v * float64(time.Second)).String()
+			return benchtable.FormatDuration(time.Duration(v * float64(time.Second)))
 		}}
 	}
 	return draw(70+44*len(names), func(p *charts.Painter) error { return p.BarChart(o) })
@@ -169,7 +171,7 @@ func rates(results []*Result) (template.HTML, error) {
 	o.Theme = theme.WithSeriesColors(lineColors)
 	o.XAxis.Labels, o.XAxis.LabelFontStyle = callers, text
 	o.YAxis = []charts.YAxisOption{{Min: new(0.0), LabelFontStyle: text}}
-	o.ValueFormatter = formatRate
+	o.ValueFormatter = benchtable.FormatRate
 	return draw(280, func(p *charts.Painter) error { return p.LineChart(o) })
 }
 

@@ -5,10 +5,16 @@
 package benchreport
 
 import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/evaluate"
+	"github.com/interlock-go/lock/internal/benchtable"
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
@@ -20,6 +26,15 @@ type Report struct {
 	Callers int            `json:"callers"`
 	Stores  []*Result      `json:"stores"`
 	Ties    []evaluate.Tie `json:"within_spread"`
+
+	table   benchtable.Table
+	entries []Entry
+}
+
+// Entry is a store as the user named it.
+type Entry struct {
+	Name      string
+	SameURLAs string // the earlier entry that was measured in its place, if any
 }
 
 // Result has the measurements and guarantees of one store.
@@ -43,26 +58,45 @@ type Result struct {
 	FIFO      bool            `json:"fifo"`
 	Survives  string          `json:"survives"`
 	Err       string          `json:"error,omitempty"`
-	Many      float64         `json:"-"`
 	Turns     []evaluate.Turn `json:"-"`
 
-	opened bool // otherwise the guarantees are not known
+	Store                string          `json:"store"`
+	SameURLAs            string          `json:"same_url_as,omitempty"`
+	TokenOneName         float64         `json:"token_one_name_per_second,omitempty"`
+	TokenHandOff         torture.Seconds `json:"token_hand_off_seconds,omitempty"`
+	ConfiguredTTL        torture.Seconds `json:"configured_ttl_seconds"`
+	MinTTL               torture.Seconds `json:"min_ttl_seconds"`
+	MaxTTL               torture.Seconds `json:"max_ttl_seconds"`
+	EndsWithConnection   bool            `json:"ends_with_connection"`
+	RecoveryGrowsWithTTL bool            `json:"recovery_grows_with_ttl"`
+
+	// The features, named as a config entry asks for them.
+	Extend  bool `json:"extend"`
+	Shared  bool `json:"shared"`
+	Slots   bool `json:"slots"`
+	Records bool `json:"records"`
+	Tickets bool `json:"tickets"`
 }
 
-// New converts r, and keeps the order of its stores.
-func New(r *evaluate.Report) *Report {
+// New converts r, and keeps the order of its stores. entries are needed only if some have equal URLs.
+func New(r *evaluate.Report, entries ...Entry) *Report {
 	type seconds = torture.Seconds
-	b := &Report{Host: r.Host, Rounds: r.Options.Rounds, For: r.Options.For, Callers: r.Options.Callers}
+	b := &Report{Host: r.Host, Rounds: r.Options.Rounds, For: r.Options.For, Callers: r.Options.Callers, entries: entries}
+	b.table = benchtable.New(r.Results, r.Ties, r.Options.Callers)
 	b.Ties = append([]evaluate.Tie{}, r.Ties...) // a list in JSON, never null
 	for _, x := range r.Results {
 		g := x.Guarantees
 		s := &Result{
 			Name: x.Name, Server: r.Options.Servers[x.Name], TTL: seconds(x.TTL),
-			P50: seconds(x.P50), P99: seconds(x.P99), Many: x.Many, Rates: r.Rates[x.Name],
+			P50: seconds(x.P50), P99: seconds(x.P99), Rates: r.Rates[x.Name],
 			OneName: x.OneName, Jain: x.Jain, Longest: seconds(x.LongestOne), Turns: r.Turns[x.Name],
 			HandOff: seconds(x.HandOff), Recovery: seconds(x.Recovery),
 			TokenP50: seconds(x.TokenP50), TokenP99: seconds(x.TokenP99), TokenMany: x.TokenMany,
-			Fencing: g.Fencing, EndsBy: g.Ends.String(), FIFO: g.FIFO, Survives: g.Survives.String(), opened: g.MaxTTL > 0,
+			Fencing: g.Fencing, EndsBy: g.Ends.String(), FIFO: g.FIFO, Survives: g.Survives.String(),
+			Store: g.Backend, TokenOneName: x.TokenOneName, TokenHandOff: seconds(x.TokenHandOff),
+			ConfiguredTTL: seconds(x.ConfiguredTTL), MinTTL: seconds(g.MinTTL), MaxTTL: seconds(g.MaxTTL),
+			EndsWithConnection: x.EndsWithConnection, RecoveryGrowsWithTTL: x.RecoveryGrowsWithTTL,
+			Extend: g.Extend, Shared: g.Shared, Slots: g.Slots, Records: g.Records, Tickets: g.Detach,
 		}
 		if x.Failed != nil {
 			s.Err = x.Failed.Error()
@@ -70,4 +104,42 @@ func New(r *evaluate.Report) *Report {
 		b.Stores = append(b.Stores, s)
 	}
 	return b
+}
+
+// SameURL returns a sentence for each entry that has no column of its own.
+func (r *Report) SameURL() (notes []string) {
+	for _, e := range r.entries {
+		if e.SameURLAs != "" {
+			notes = append(notes, fmt.Sprintf("%s has the same URL as %s, and shares its column.", e.Name, e.SameURLAs))
+		}
+	}
+	return notes
+}
+
+// WriteJSON writes a result for every entry, since scripts look for them by name or position.
+func (r *Report) WriteJSON(w io.Writer) error {
+	all := *r
+	all.Stores = slices.Clone(r.Stores)
+	for i, e := range r.entries {
+		if e.SameURLAs == "" {
+			continue
+		}
+		twin := *r.Stores[slices.IndexFunc(r.Stores, func(x *Result) bool { return x.Name == e.SameURLAs })]
+		twin.Name = e.Name
+		twin.SameURLAs = e.SameURLAs
+		all.Stores = slices.Insert(all.Stores, i, &twin)
+		all.Ties = slices.Concat(all.Ties, e.inheritTies(all.Ties))
+	}
+	return json.NewEncoder(w).Encode(all)
+}
+
+// inheritTies returns the ties of e.SameURLAs, under the name of e.
+func (e Entry) inheritTies(ties []evaluate.Tie) (inherited []evaluate.Tie) {
+	renamed := map[string]string{e.SameURLAs: e.Name, e.SameURLAs + benchtable.TokenSuffix: e.Name + benchtable.TokenSuffix}
+	for _, tie := range ties {
+		if own := (evaluate.Tie{Column: tie.Column, A: cmp.Or(renamed[tie.A], tie.A), B: cmp.Or(renamed[tie.B], tie.B)}); own != tie {
+			inherited = append(inherited, own)
+		}
+	}
+	return inherited
 }

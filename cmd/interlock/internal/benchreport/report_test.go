@@ -56,7 +56,7 @@ func TestWritePage_SeveralStores_AreColumnsWithMarksForNoise(t *testing.T) {
 	for part, want := range map[string]int{
 		"<table": 1, `scope="col"`: 4, "<script": 0, "<td><b>": 1, "<abbr": 4,
 		"<td>900</td><td><b>300</b></td>": 1, `against b">≈ 199`: 1, `against b">≈ 99`: 1,
-		"<td>clock":        0, // the guarantees are not known
+		"<td>no":           0, // the guarantees are not known
 		"stroke:var(--s0)": 0, // b's line does not take the colour of the first store
 	} {
 		if got := strings.Count(out.String(), part); got != want {

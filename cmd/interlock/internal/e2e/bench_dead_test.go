@@ -15,7 +15,8 @@ func TestBench_StoreDeadFromTheStart_ReportsTheOthers(t *testing.T) {
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
 	expect.OK(t, redis.Kill())
 	out, errOut, code := bench(t, redis.URL(), "memory://alive")
-	if code != exitcode.Unavailable || !strings.Contains(out, "memory+token") || !strings.Contains(out, "redis failed: ") || strings.Contains(out, "No peer") {
+	if code != exitcode.Unavailable || !strings.Contains(out, "redis failed: ") || strings.Contains(out, "No peer") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
+	checkRows(t, out, `Store redis memory`, `Suits correctness - opt-in`, `with tokens - FIGURE`)
 }

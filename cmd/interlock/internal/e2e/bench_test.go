@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,27 +19,48 @@ func bench(t *testing.T, args ...string) (out, errOut string, code int) {
 	return look(t, append([]string{"bench", "--rounds", "1", "--for", "20ms", "--callers", "4"}, args...)...)
 }
 
+// checkRows takes patterns for whole lines, in which a space stands for any number of them.
+func checkRows(t *testing.T, out string, rows ...string) {
+	t.Helper()
+	for _, row := range rows {
+		pattern := strings.NewReplacer(" ", " +", "FIGURE", `[≈*]?\d\S*`).Replace(row)
+		if !regexp.MustCompile(`(?m)^ *` + pattern + `$`).MatchString(out) {
+			t.Errorf("the table has no row %q:\n%s", row, out)
+		}
+	}
+}
+
+// checkMeasured fails if a row has an empty cell, unless it has the label except.
+func checkMeasured(t *testing.T, out, except string) {
+	t.Helper()
+	for _, row := range regexp.MustCompile(`(?m)^.* -( .*)?$`).FindAllString(out, -1) {
+		if !strings.Contains(row, except) {
+			t.Errorf("something was not measured: %s", row)
+		}
+	}
+}
+
 // The stores stand side by side, with what each promises and what a dead holder
 // costs.
 func TestBench(t *testing.T) {
 	redis := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
-	out, errOut, code := bench(t, "--url", redis.URL(), "--url", fileURL(t), "--url", redis.URL()+"?fencing=counter", "--ttl", "2s")
+	out, errOut, code := bench(t, "--url", redis.URL(), "--url", fileURL(t), "--url", redis.URL()+"?fencing=counter&ttl=45s", "--ttl", "2s")
 	if code != 0 {
 		t.Fatalf("exit code %d: %s%s", code, out, errOut)
 	}
 	t.Log("\n" + out)
-	rows := make(map[string]string)
-	for line := range strings.Lines(out[strings.Index(out, "p50"):]) {
-		if f := strings.Fields(line); len(f) > 0 {
-			rows[f[0]] = line
-		}
-	}
-	for _, name := range []string{"redis", "redis-2", "file"} {
-		if row := rows[name]; row == "" || strings.Contains(row, " - ") {
-			t.Errorf("the row of %s is %q: something was not measured", name, row)
-		}
-	}
-	for _, says := range []string{"TOKENS", "volatile", "process", "recovery", "file+token", "may be noise", redis.Addr()} {
+	checkRows(t, out,
+		`redis file redis-2`,
+		`Store redis file redis`,
+		`Suits correctness no opt-in opt-in`,
+		`Frozen holder's lock ends after TTL never after TTL`,
+		`Hand-off FIGURE FIGURE FIGURE\n with tokens - FIGURE FIGURE`,
+		`Recovery FIGURE FIGURE FIGURE`,
+		`measured at a TTL of 2s 2s 2s`,
+		`grows with the TTL yes no yes`,
+		`Configured TTL 30s 30s 45s`)
+	checkMeasured(t, out, "with tokens")
+	for _, says := range []string{"fencing: volatile", "fencing=counter", "may be noise", redis.Addr()} {
 		if !strings.Contains(out, says) {
 			t.Errorf("the tables do not say %q", says)
 		}
@@ -69,7 +91,7 @@ func TestBenchPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, says := range []string{">file<", "durable", "file+token", "Latency with a token", "may be noise", "Contention", "caller 4", "Crash recovery", "prefers-color-scheme: dark"} {
+	for _, says := range []string{">file<", "durable", "file+token", "with tokens", "may be noise", "Contention", "caller 4", "Crash recovery", "prefers-color-scheme: dark"} {
 		if !strings.Contains(string(page), says) {
 			t.Errorf("the page does not say %q", says)
 		}
@@ -96,7 +118,7 @@ func TestBenchOfAll_Long(t *testing.T) {
 	pg := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true})
 	var args []string
 	for _, url := range []string{
-		"memory://bench", fileURL(t), redis.URL(), "redlock://" + strings.Join(nodes, ",") + "?quarantine=off&node_timeout=500ms", etcd.URL(), zk.URL(), pg.URL(),
+		"memory://bench", fileURL(t), redis.URL() + "?fencing=counter", "redlock://" + strings.Join(nodes, ",") + "?fencing=counter&quarantine=off&node_timeout=500ms", etcd.URL(), zk.URL(), pg.URL(),
 	} {
 		args = append(args, "--url", url)
 	}
@@ -105,21 +127,34 @@ func TestBenchOfAll_Long(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("exit code %d: %s", code, errOut)
 	}
-	_, costs, _ := strings.Cut(out, "p50")
-	for _, name := range []string{"memory", "file", "redis", "redlock", "etcd", "zookeeper", "postgres"} {
-		found := false
-		for line := range strings.Lines(costs) {
-			f := strings.Fields(line)
-			if len(f) == 0 || f[0] != name || f[1] == "failed:" {
-				continue
-			}
-			found = true
-			if strings.Contains(line, " - ") && name != "memory" { // of which no other process can be a holder
-				t.Errorf("the row of %s is %q: something was not measured", name, line)
-			}
+	checkMeasured(t, out, "Recovery")
+	checkRows(t, out,
+		`Store memory file redis redlock etcd zookeeper`,
+		`Recovery -( FIGURE){5}`, // no other process can hold a lock in memory
+		`Store postgres`,
+		`Lock ends with connection yes`,
+		`Recovery FIGURE`)
+}
+
+func TestBench_EqualURLs_AreMeasuredOnce(t *testing.T) {
+	args := []string{"memory://a", "memory://a", "memory://b"}
+	out, _, _ := bench(t, args...)
+	checkRows(t, out, `memory memory-3`, `memory-2 has the same URL as memory.*`)
+
+	out, _, _ = bench(t, append(args, "--json")...)
+	var report struct {
+		Stores []struct {
+			Name string
+			Rate float64 `json:"one_name_per_second"`
 		}
-		if !found {
-			t.Errorf("there is no row for %s", name)
-		}
+	}
+	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Stores) != 3 {
+		t.Fatalf("want a result for each URL: %v\n%s", err, out)
+	}
+	if first, second := report.Stores[0], report.Stores[1]; second.Name != "memory-2" || second.Rate != first.Rate {
+		t.Errorf("got %+v after %+v", second, first)
+	}
+	if tie := `{"column":"p50","a":"memory-2","b":"memory-3"}`; !strings.Contains(out, tie) {
+		t.Errorf("the JSON lacks %s:\n%s", tie, out)
 	}
 }

@@ -146,7 +146,11 @@ func TestLockerParametersInEveryCommand(t *testing.T) {
 		return // the others would wait for min_hold
 	}
 	mustPrint(t, exitcode.Free, "not held", "status", "--url", url, "n")
-	mustPrint(t, 0, "memory+token", "bench", "--url", url, "--rounds=0", "--callers=0", "--for=1ms")
+	out, errOut, code := look(t, "bench", "--url", url, "--rounds=0", "--callers=0", "--for=1ms")
+	if code != 0 {
+		t.Errorf("bench: exit code %d: %s", code, errOut)
+	}
+	checkRows(t, out, `with tokens FIGURE`)
 	mustPrint(t, 0, "no violation", "torture", "--url", url, "--for=1s")
 }
 
@@ -233,6 +237,6 @@ func TestMySQL_Long(t *testing.T) {
 	start(t, url, "--skip-if-done=1h", "--wait=1m", "job", "--", "false").mustEnd(0)
 
 	mustPrint(t, 0, "mysql", "doctor", url)
-	mustPrint(t, 0, "recovery", "bench", "--url", url, "--rounds=1", "--for=1ms", "--ttl=10s")
+	mustPrint(t, 0, "Recovery", "bench", "--url", url, "--rounds=1", "--for=1ms", "--ttl=10s")
 	mustPrint(t, 0, "no violation", "torture", "--url", url, "--for=2s", "--seed=7")
 }

@@ -1,0 +1,73 @@
+package evaluate
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/virtualtime"
+	"github.com/interlock-go/lock/memory"
+	"github.com/interlock-go/lock/migrate"
+)
+
+// checkRows ignores the padding of the table.
+func checkRows(t *testing.T, r *Report, rows ...string) {
+	t.Helper()
+	text := regexp.MustCompile(` +`).ReplaceAllString(r.String(), " ")
+	for _, row := range rows {
+		if !strings.Contains(text, row+"\n") {
+			t.Errorf("the table has no row %q:\n%v", row, r)
+		}
+	}
+}
+
+// tiedStore claims to end a lock with its connection.
+type tiedStore struct{ slowStore }
+
+func (s tiedStore) Traits() driver.Traits {
+	traits := s.slowStore.Traits()
+	traits.Tied = true
+	return traits
+}
+
+func TestReport_DescribesEachLocker(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		keep := func(l lock.Locker, err error) lock.Locker {
+			expect.OK(t, err)
+			t.Cleanup(func() { _ = l.Close() })
+			return l
+		}
+		expiring := keep(lock.New(slowStore{memory.NewStore(), lock.FencingConsensus}, lock.TTL(45*time.Second)))
+		tied := keep(lock.New(tiedStore{slowStore{memory.NewStore(), lock.FencingDurable}}))
+		lockers := map[string]lock.Locker{
+			"expiring": expiring,
+			"moving":   keep(migrate.Both(tied, expiring)),
+			"tied":     tied,
+			"wrapped":  slowLocker(t, lock.FencingNone),
+		}
+		r, err := Compare(t.Context(), lockers, Options{Rounds: 1, Callers: 2})
+		expect.OK(t, err)
+		checkRows(t, r,
+			"Suits correctness yes opt-in opt-in no",
+			"Lock ends with connection no yes yes -",
+			"measured at a TTL of 2s 2s 2s 2s",
+			"grows with the TTL yes yes no -",
+			"Configured TTL 45s 30s 30s -")
+	})
+}
+
+func TestReport_MarksNoiseInsteadOfListingIt(t *testing.T) {
+	r := &Report{
+		Options: Options{Rounds: 7, Callers: 4},
+		Results: []Result{{Name: "a", OneName: 300, TokenOneName: 99}, {Name: "b", OneName: 200, TokenOneName: 98}, {Name: "c", OneName: 199, TokenOneName: 50}},
+		Ties:    []Tie{{columnOneName, "b", "c"}, {columnOneName, "a+token", "b+token"}},
+	}
+	checkRows(t, r, "Locks/s, 4 callers *300 ≈200 ≈199\n with tokens ≈99 ≈98 50")
+	if strings.Contains(r.String(), "b and c") {
+		t.Errorf("the ties are listed:\n%v", r)
+	}
+}

@@ -1,0 +1,141 @@
+package benchtable
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+type guarantees = driver.Guarantees
+
+// facts returns the sections that need no measurement.
+func (c comparison) facts() []Section {
+	survives := func(fault driver.Faults) Row {
+		return c.flag("Survives a "+fault.String(), func(g guarantees) bool { return g.Survives&fault != 0 })
+	}
+	return []Section{
+		{"", []Row{c.row("Store", func(x *result) Cell { return Cell{Text: x.Guarantees.Backend} })}},
+		{"Guarantees", []Row{
+			c.guarantee("Suits correctness", suitsCorrectness),
+			c.guarantee("Fencing tokens", func(g guarantees) string { return g.Fencing.String() }),
+			c.setting("Lock ends with connection", func(x *result) string { return yesNo(x.EndsWithConnection) }),
+			c.guarantee("Frozen holder's lock ends", frozenLockEnds),
+			survives(driver.FaultRestart),
+			survives(driver.FaultServer),
+			survives(driver.FaultPartition),
+			survives(driver.FaultClock),
+		}},
+		{"Features", []Row{
+			c.guarantee("Shortest TTL", func(g guarantees) string { return formatTTL(g.MinTTL) }),
+			c.guarantee("Longest TTL", func(g guarantees) string { return formatTTL(g.MaxTTL) }),
+			c.flag("Extend to another TTL", func(g guarantees) bool { return g.Extend }),
+			c.flag("Read-write locks", func(g guarantees) bool { return g.Shared }),
+			c.flag("Semaphores", func(g guarantees) bool { return g.Slots }),
+			c.flag("Strict FIFO order", func(g guarantees) bool { return g.FIFO }),
+			c.flag("Job records", func(g guarantees) bool { return g.Records }),
+			c.flag("Tickets", func(g guarantees) bool { return g.Detach }),
+		}},
+	}
+}
+
+func (c comparison) crash() Section {
+	return Section{"After a holder's crash", []Row{
+		c.figure("Recovery", duration, unranked, func(x *result) float64 { return float64(x.Recovery) }),
+		c.fact("  measured at a TTL of", isOpen, func(x *result) string { return formatTTL(x.TTL) }),
+		c.setting("  grows with the TTL", func(x *result) string { return yesNo(x.RecoveryGrowsWithTTL) }),
+		c.setting("Configured TTL", func(x *result) string { return formatTTL(x.ConfiguredTTL) }),
+	}}
+}
+
+// notes returns the explanations that apply to one of the stores.
+func (c comparison) notes() (notes []string) {
+	add := func(applies func(guarantees) bool, note string) {
+		if slices.ContainsFunc(c.stores, func(x *result) bool { return isOpen(x) && applies(x.Guarantees) }) {
+			notes = append(notes, note)
+		}
+	}
+	add(func(g guarantees) bool { return g.Fencing == driver.FencingDurable },
+		`Durable tokens can go backwards after a failover to a lagging replica. A config entry for correctness opts in to that risk with "fencing: durable".`)
+	add(func(g guarantees) bool { return g.Fencing == driver.FencingVolatile },
+		`Volatile tokens can go backwards after a failover or a restart that loses data. A config entry for correctness opts in to that risk with "fencing: volatile".`)
+	add(hasTokensOff, "Redis and Redlock issue volatile tokens if the URL has the parameter fencing=counter.")
+	add(lacksCluster, "The guarantees are those of the measured servers. A cluster of three etcd or ZooKeeper servers also survives a server loss and a partition.")
+	if slices.ContainsFunc(c.stores, func(x *result) bool { return x.EndsWithConnection }) {
+		notes = append(notes, "A lock that ends with its connection is free soon after its process crashes, but a healthy holder loses it "+
+			"when the connection breaks. If the whole host dies, recovery takes the TTL or longer.")
+	}
+	return append(notes,
+		"Job records run a job once per period. Tickets pass a lock to a later process.",
+		"Hand-off is the time from a release until a waiter has the lock, and recovery the time from a crash. If recovery grows with the TTL, expect it to take about the configured TTL.")
+}
+
+func hasTokensOff(g guarantees) bool {
+	isRedis := g.Backend == "redis" || g.Backend == "redlock"
+	return isRedis && g.Fencing == driver.FencingNone
+}
+
+func lacksCluster(g guarantees) bool {
+	canCluster := g.Backend == "etcd" || g.Backend == "zookeeper"
+	return canCluster && g.Survives&driver.FaultServer == 0
+}
+
+// suitsCorrectness says whether a config entry with that purpose accepts the store.
+func suitsCorrectness(g guarantees) string {
+	if g.Fencing == driver.FencingVolatile || g.Fencing == driver.FencingDurable {
+		return "opt-in"
+	}
+	return yesNo(g.Fencing == driver.FencingConsensus)
+}
+
+func frozenLockEnds(g guarantees) string {
+	if g.Ends == driver.EndsClock {
+		return "after TTL"
+	}
+	return "never"
+}
+
+func isOpen(x *result) bool { return x.Guarantees.MaxTTL > 0 }
+
+// fact leaves the cell of a store empty if the answer is not known.
+func (c comparison) fact(label string, isKnown func(*result) bool, of func(*result) string) Row {
+	return c.row(label, func(x *result) Cell {
+		if !isKnown(x) {
+			return Cell{}
+		}
+		return Cell{Text: of(x)}
+	})
+}
+
+func (c comparison) guarantee(label string, of func(guarantees) string) Row {
+	return c.fact(label, isOpen, func(x *result) string { return of(x.Guarantees) })
+}
+
+func (c comparison) flag(label string, has func(guarantees) bool) Row {
+	return c.guarantee(label, func(g guarantees) string { return yesNo(has(g)) })
+}
+
+// setting is a fact that a wrapper of the Locker can hide.
+func (c comparison) setting(label string, of func(*result) string) Row {
+	return c.fact(label, func(x *result) bool { return x.ConfiguredTTL > 0 }, of)
+}
+
+func yesNo(yes bool) string {
+	if yes {
+		return "yes"
+	}
+	return "no"
+}
+
+// formatTTL writes d exactly, as a URL accepts it.
+func formatTTL(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	case d%time.Minute == 0:
+		return fmt.Sprintf("%dmin", d/time.Minute)
+	}
+	return d.String()
+}

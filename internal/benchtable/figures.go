@@ -1,0 +1,107 @@
+package benchtable
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// The measurements that are ranked, as an evaluate.Tie names them.
+const (
+	ColumnP50     = "p50"
+	ColumnMany    = "callers/s"
+	ColumnHandOff = "hand-off"
+	ColumnOneName = "one name/s"
+
+	TokenSuffix = "+token" // follows the name of a store that was asked for fencing tokens
+)
+
+// ranking selects the ties of a row.
+type ranking struct{ column, suffix string }
+
+// unranked is for a figure whose noise is not known.
+var unranked ranking
+
+type unit struct {
+	format func(float64) string
+	best   func([]float64) float64
+}
+
+var (
+	duration = unit{func(v float64) string { return FormatDuration(time.Duration(v)) }, slices.Min[[]float64]}
+	rate     = unit{FormatRate, slices.Max[[]float64]}
+	index    = unit{func(v float64) string { return fmt.Sprintf("%.2f", v) }, slices.Max[[]float64]}
+)
+
+func (c comparison) speed(callers int) []Section {
+	const withTokens = "  with tokens"
+	perSecond := fmt.Sprintf("Locks/s, %d callers", callers)
+	return []Section{
+		{"Free locks", []Row{
+			c.figure("Acquire and release, p50", duration, ranking{ColumnP50, ""}, func(x *result) float64 { return float64(x.P50) }),
+			c.figure(withTokens, duration, ranking{ColumnP50, TokenSuffix}, func(x *result) float64 { return float64(x.TokenP50) }),
+			c.figure("Acquire and release, p99", duration, unranked, func(x *result) float64 { return float64(x.P99) }),
+			c.figure(withTokens, duration, unranked, func(x *result) float64 { return float64(x.TokenP99) }),
+			c.figure(perSecond, rate, ranking{ColumnMany, ""}, func(x *result) float64 { return x.Many }),
+			c.figure(withTokens, rate, ranking{ColumnMany, TokenSuffix}, func(x *result) float64 { return x.TokenMany }),
+		}},
+		{"One busy lock", []Row{
+			c.figure("Hand-off", duration, ranking{ColumnHandOff, ""}, func(x *result) float64 { return float64(x.HandOff) }),
+			c.figure(withTokens, duration, ranking{ColumnHandOff, TokenSuffix}, func(x *result) float64 { return float64(x.TokenHandOff) }),
+			c.figure(perSecond, rate, ranking{ColumnOneName, ""}, func(x *result) float64 { return x.OneName }),
+			c.figure(withTokens, rate, ranking{ColumnOneName, TokenSuffix}, func(x *result) float64 { return x.TokenOneName }),
+			c.figure("Fairness (1 is best)", index, unranked, func(x *result) float64 { return x.Jain }),
+			c.figure("Longest wait", duration, unranked, func(x *result) float64 { return float64(x.LongestOne) }),
+		}},
+	}
+}
+
+// figure does not rank a failed store, since it lacks some of the rounds.
+func (c comparison) figure(label string, u unit, r ranking, of func(*result) float64) Row {
+	return c.row(label, func(x *result) Cell {
+		if of(x) == 0 {
+			return Cell{}
+		}
+		cell := Cell{Text: u.format(of(x))}
+		if r == unranked || x.Failed != nil {
+			return cell
+		}
+		var values []float64
+		var ties []string
+		for _, other := range c.stores {
+			if of(other) == 0 || other.Failed != nil {
+				continue
+			}
+			values = append(values, of(other))
+			if c.isTie(r.column, x.Name+r.suffix, other.Name+r.suffix) {
+				ties = append(ties, other.Name)
+			}
+		}
+		leads := len(values) > 1 && of(x) == u.best(values)
+		cell.Best = leads && ties == nil
+		cell.Ties = strings.Join(ties, ", ")
+		return cell
+	})
+}
+
+func (c comparison) isTie(column, a, b string) bool {
+	return c.ties[tie{column, a, b}] || c.ties[tie{column, b, a}]
+}
+
+// FormatRate rounds a rate to a whole number, or a small one to two digits.
+func FormatRate(v float64) string {
+	if v < 10 {
+		return fmt.Sprintf("%.2g", v)
+	}
+	return fmt.Sprintf("%.0f", v)
+}
+
+// FormatDuration rounds d to three digits.
+func FormatDuration(d time.Duration) string {
+	step := time.Nanosecond
+	for d/step >= 1000 {
+		step *= 10
+	}
+	return d.Round(step).String()
+}
