@@ -1,13 +1,13 @@
 # What a developer types. The work itself is in scripts/, which CI calls too.
 
 .DEFAULT_GOAL := help
-.PHONY: quick test gate full help demo long extra oldest record acceptance operations compat lint bench soak containers release
+.PHONY: quick test gate full help demo compare long extra oldest record acceptance operations compat lint bench soak containers release
 
 quick: ## after each edit: the fast tests that need no server
 	scripts/stages quick
 
 test: ## the library's fast tests, and Redis, Redlock, etcd, ZooKeeper and Postgres, installed or in Docker
-	scripts/servers --main >/dev/null
+	scripts/fast-build scripts/servers --main >/dev/null
 	scripts/stages test
 	@echo "Left to make gate: the race detector, the stores' own tests, the command and the examples."
 
@@ -20,8 +20,11 @@ full: ## before a release: all tests; FROM=soak begins at that stage, RESUME=1 s
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 } /^full:/ { print "" }' $(MAKEFILE_LIST)
 
-demo: ## sellers empty a shelf in six ways, and are stopped in the middle of a sale; needs no server
-	scripts/demo
+demo: ## a paused process oversells stock, and a fencing token stops it; needs no server
+	@scripts/demo
+
+compare: ## start Redis, Redlock, etcd, ZooKeeper and Postgres, compare them, and write an HTML report
+	@scripts/compare
 
 long: ## the long tests: slow scenarios, mutants and new seeds of the simulators
 	scripts/stages long

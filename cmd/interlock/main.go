@@ -24,10 +24,6 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
 	"github.com/interlock-go/lock/internal/harness/torture"
-	_ "github.com/interlock-go/lock/kubernetes"
-	_ "github.com/interlock-go/lock/mongodb"
-	_ "github.com/interlock-go/lock/mysql"
-	_ "github.com/interlock-go/lock/s3"
 )
 
 func main() {

@@ -47,7 +47,7 @@ func TestScripts_OfDemoAndTest_UseOnlyWhatMacOSHas(t *testing.T) {
 		if !lacking.MatchString(example) {
 			t.Errorf("%s does not match %q", pattern, example)
 		}
-		for _, file := range []string{"Makefile", "scripts/demo", "scripts/servers", "scripts/stages"} {
+		for _, file := range []string{"Makefile", "scripts/compare", "scripts/demo", "scripts/fast-build", "scripts/servers", "scripts/stages"} {
 			if found := lacking.FindString(comment.ReplaceAllString(readFile(t, file), "")); found != "" {
 				t.Errorf("%s uses %q", file, found)
 			}

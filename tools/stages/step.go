@@ -18,6 +18,9 @@ import (
 // logDir has the whole output of each step's last run.
 const logDir = "bin/stages"
 
+// fastBuild runs a command with the compiler flags of make demo.
+const fastBuild = "scripts/fast-build"
+
 // compilerEnv makes the compiler collect its garbage less often, and so faster.
 var compilerEnv = []string{"GOGC=400"}
 
@@ -90,26 +93,31 @@ func (r *stepRunner) run(s *step, logFile string) error {
 	}
 	build := s.buildArgs(tests)
 	// Compile first, so that the compiler does not take the processors from running tests.
-	if err := execute(compilerEnv, append([]string{"go", "list", "-test", "-export", `-f={{""}}`}, build...)...); err != nil {
+	if err := execute(compilerEnv, slices.Concat(s.wrapper(), []string{"go", "list", "-test", "-export", `-f={{""}}`}, build)...); err != nil {
 		return err
 	}
-	if err := execute(compilerEnv, "env", "GOWORK=off", "go", "build", "-C=tools/gotestsum", "-o=../../bin/", "gotest.tools/gotestsum"); err != nil {
+	if err := execute(compilerEnv, "env", "GOWORK=off", fastBuild, "go", "build", "-C=tools/gotestsum", "-o=../../bin/", "gotest.tools/gotestsum"); err != nil {
 		return err
 	}
 	format := "pkgname"
 	if os.Getenv("VERBOSE") != "" {
 		format = "testname"
 	}
-	err = execute(env, slices.Concat([]string{"bin/gotestsum", "--format=" + format, "--hide-summary=skipped", "--jsonfile=" + logFile, "--"}, s.testFlags(), build)...)
+	err = execute(env, slices.Concat(s.wrapper(), []string{"bin/gotestsum", "--format=" + format, "--hide-summary=skipped", "--jsonfile=" + logFile, "--"}, s.testFlags(), build)...)
 	return errors.Join(err, r.checkLog(s, env, logFile))
+}
+
+// wrapper returns the command that the step's builds run through, if any.
+func (s *step) wrapper() []string {
+	if s.mode == short || s.mode == quickBuild {
+		return []string{fastBuild}
+	}
+	return nil
 }
 
 // buildArgs returns the flags of the build, and only the packages that have one of the tests.
 func (s *step) buildArgs(tests []test) []string {
 	args := []string{"-race=" + strconv.FormatBool(s.mode == race), "-tags=" + s.tag}
-	if s.mode == short || s.mode == quickBuild { // inlining and debug information take most of the time to compile
-		args = append(args, "-gcflags=work=-l -dwarf=false")
-	}
 	return append(args, packagesOf(tests)...)
 }
 
@@ -147,7 +155,7 @@ func (r *stepRunner) environment(s *step) ([]string, error) {
 	case s.mode == short || s.mode == fuzz:
 		env = append(env, "INTERLOCK_SERVERS=env", "INTERLOCK_REQUIRE=", "INTERLOCK_REDIS_ADDR=", "INTERLOCK_POSTGRES_URL=", "INTERLOCK_ETCD_ADDR=", "INTERLOCK_ZOOKEEPER_ADDR=")
 	case s.mode == quickBuild:
-		scripts = append(scripts, "scripts/servers --main")
+		scripts = append(scripts, fastBuild+" scripts/servers --main")
 	case s.script == nil:
 		scripts = append(scripts, "scripts/servers")
 	}

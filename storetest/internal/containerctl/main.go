@@ -13,6 +13,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"os/signal"
 
 	tclog "github.com/testcontainers/testcontainers-go/log"
 
@@ -39,6 +40,7 @@ func run() error {
 	if err := errors.Join(os.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true"), os.Setenv("INTERLOCK_PULL", "never")); err != nil {
 		return err
 	}
+	signal.Ignore(os.Interrupt) // Ctrl-C reaches the caller too, and must not leave a half-started container
 	tclog.SetDefault(log.New(io.Discard, "", 0))
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {

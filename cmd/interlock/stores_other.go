@@ -1,0 +1,11 @@
+//go:build !mainstores
+
+package main
+
+// make compare leaves these stores out, because their clients take minutes to compile.
+import (
+	_ "github.com/interlock-go/lock/kubernetes"
+	_ "github.com/interlock-go/lock/mongodb"
+	_ "github.com/interlock-go/lock/mysql"
+	_ "github.com/interlock-go/lock/s3"
+)
