@@ -111,6 +111,7 @@ var plan = []stage{
 
 	{"other-stores", fullTier(), []step{{in: sqlStores + programs, except: wholeCommand, skip: suffixed}}},
 	{"command-tools", fullTier(), []step{{in: wholeCommand, run: commandTools, skip: suffixed}}},
+	{"demo-and-compare", fullTier(), []step{{script: command("scripts/demo")}, {script: command("scripts/compare", "--rounds=1")}}},
 	{"long-stores", fullTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
 	{"long-others", fullTier("long"), []step{
 		{in: "...", except: suites + mainStores + sqlStores + "test/sim", run: long},
