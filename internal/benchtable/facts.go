@@ -66,6 +66,8 @@ func (c comparison) notes() (notes []string) {
 		notes = append(notes, "A lock that ends with its connection is free soon after its process crashes, but a healthy holder loses it "+
 			"when the connection breaks. If the whole host dies, recovery takes the TTL or longer.")
 	}
+	add(func(g guarantees) bool { return g.Backend == "postgres" || g.Backend == "mysql" },
+		"On Postgres and MySQL, the slower SQL table (postgres+table://, mysql+table://) has job records and tickets, and its locks outlast a connection.")
 	return append(notes,
 		"Job records run a job once per period. Tickets pass a lock to a later process.",
 		"Hand-off is the time from a release until a waiter has the lock, and recovery the time from a crash. If recovery grows with the TTL, expect it to take about the configured TTL.")

@@ -10,7 +10,7 @@ import (
 const (
 	// maxColumns of stores fit a terminal. Further stores get another table.
 	maxColumns = 6
-	labelWidth = 26
+	labelWidth = 25
 	lineWidth  = 80
 )
 
@@ -34,12 +34,12 @@ func (t Table) columns(from, to int) string {
 	line := func(label string, cells []string) {
 		fmt.Fprintf(w, "%-*s\t%s\t\n", labelWidth, label, strings.Join(cells, "\t"))
 	}
-	blank := make([]string, to-from)
-	line("", t.Names[from:to])
+	names := t.Names[from:to]
+	line("", names)
 	for _, s := range t.Sections {
 		if s.Title != "" {
-			line("", blank)
-			line(strings.ToUpper(s.Title), blank)
+			line("", make([]string, len(names)))
+			line(strings.ToUpper(s.Title), names)
 		}
 		for _, r := range s.Rows {
 			var cells []string
