@@ -80,7 +80,7 @@ func TestCorrectnessNeedsTokens(t *testing.T) {
 			if err == nil {
 				continue
 			}
-			for _, says := range []string{"inventory", g.Backend, g.Fencing.String(), level.String(), "etcd, zookeeper"} {
+			for _, says := range []string{"inventory", g.Backend, g.Fencing.String(), level.String(), "etcd://, zookeeper://"} {
 				if !strings.Contains(err.Error(), says) {
 					t.Errorf("the error does not say %q: %v", says, err)
 				}

@@ -221,8 +221,8 @@ func TestConfigOpenFails(t *testing.T) {
 		{Entry{URL: "h/refused", Purpose: Efficiency}, lock.ErrRefused, `locker "b"`},
 		{Entry{URL: "h?tll=5s", Purpose: Efficiency}, lock.ErrInvalid, `did you mean "ttl"?`},
 		{Entry{URL: "h?ttl=9000h", Purpose: Efficiency}, lock.ErrInvalid, `locker "b"`},
-		{Entry{URL: "durable@h", Purpose: Correctness}, lock.ErrNoToken, "available on etcd, zookeeper"},
-		{Entry{URL: "volatile@h", Purpose: Correctness, Fencing: lock.FencingDurable}, lock.ErrNoToken, "fencing field"},
+		{Entry{URL: "durable@h", Purpose: Correctness}, lock.ErrNoToken, "suitable stores: etcd://, zookeeper://"},
+		{Entry{URL: "volatile@h", Purpose: Correctness, Fencing: lock.FencingDurable}, lock.ErrNoToken, `"fencing: volatile" in the entry`},
 		{Entry{URL: "none@h/leaky", Purpose: Correctness, Fencing: lock.FencingVolatile}, errClosing, "fake has fencing level none"},
 	} {
 		s := newScheme()

@@ -58,3 +58,25 @@ func TestCheck_DistinctTTLs_CountAcrossEntriesAndOnEachSide(t *testing.T) {
 		}
 	}
 }
+
+func TestCheck_WeakFencing_NamesEveryChangeAndTheRisk(t *testing.T) {
+	for _, c := range []struct {
+		store      string
+		has, needs driver.Fencing
+		want       string
+	}{
+		{"redis", driver.FencingNone, driver.FencingConsensus, `the URL parameter fencing=counter and "fencing: volatile" in the entry`},
+		{"redlock", driver.FencingNone, driver.FencingVolatile, "the URL parameter fencing=counter"},
+		{"redis", driver.FencingVolatile, driver.FencingDurable, `"fencing: volatile" in the entry`},
+		{"postgres", driver.FencingDurable, driver.FencingConsensus, `"fencing: durable" in the entry`},
+		{"mysql", driver.FencingNone, driver.FencingConsensus, ""},
+	} {
+		store := known(c.store)
+		store.Fencing = c.has
+		err := groupOf(&Entry{Fencing: c.needs}).Check(store)
+		_, advice, _ := strings.Cut(err.Error(), "to stay on "+c.store+", set ")
+		if changes, _, _ := strings.Cut(advice, "; tokens can then go backwards"); changes != c.want {
+			t.Errorf("got %v, want the changes %q", err, c.want)
+		}
+	}
+}
