@@ -75,7 +75,7 @@ type Options struct {
 	MaxWaiters int
 
 	// Logger gets a warning when the server's timeline has changed, as after a
-	// failover; slog.Default() if nil.
+	// failover. If it is nil, the [lock.Logger] given to New is used, or else slog.Default().
 	Logger *slog.Logger
 }
 
@@ -99,9 +99,6 @@ func (o *Options) check() error {
 		if o.Prefix[i] == 0 {
 			return detail.Errorf(lock.ErrInvalid, "prefix contains a zero byte")
 		}
-	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/golden"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
@@ -399,6 +400,19 @@ func TestFailOverIsToldOf(t *testing.T) {
 		t.Error("a lock of the old primary is held still")
 	}
 	if !strings.Contains(log.String(), "timeline") || strings.Count(log.String(), "\n") != 1 {
+		t.Errorf("the log has %q", log.String())
+	}
+}
+
+func TestTimelineWarning_WithoutOwnLogger_GoesToTheLockers(t *testing.T) {
+	t.Parallel()
+	var log lines
+	ctx := warmup.With(t.Context(), []lock.SetupOption{lock.Logger(slog.New(slog.NewTextHandler(&log, nil)))})
+	s, err := lock.OpenBackend(ctx, testserver.NeedPostgres(t, testserver.PostgresOptions{}).URL())
+	must(t, err)
+	s.(*store).observeServer("promoted", "000000FF")
+	must(t, s.Close())
+	if !strings.Contains(log.String(), "timeline changed") {
 		t.Errorf("the log has %q", log.String())
 	}
 }

@@ -28,7 +28,7 @@ func TestAdvice_QuarantineAndRestarts(t *testing.T) {
 	wantFindings("locks survive if servers restart one at a time", "can lose")
 	wantFindings("begins only when a Locker connects", "for another")
 	_, err := open1(t, url).TryAcquire(t.Context(), "n")
-	if !regexp.MustCompile(`for 1m0s \(max_ttl\), until \d\d:\d\d:\d\d`).MatchString(fmt.Sprint(err)) {
+	if !regexp.MustCompile(`for 1m0s \(max_ttl\): wait until \d\d:\d\d:\d\d`).MatchString(fmt.Sprint(err)) {
 		t.Errorf("got %v, want a text that stays true", err)
 	}
 	wantFindings("no vote for another", "warm-up")

@@ -75,8 +75,9 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 	}
 	slices.Sort(waits)
 	if !s.readOnly && len(waits) >= s.quorum && waits[s.quorum-1] > 0 {
-		log.Warn("lock: Redlock grants no lock yet: too many servers are in quarantine after a start or flush; if they never held a lock, set quarantine=off (Options.Quarantine)",
-			"for", waits[s.quorum-1].Round(time.Second), "servers", len(s.nodes))
+		wait := max(waits[s.quorum-1].Round(time.Second), time.Second)
+		log.Warn("lock: Redlock grants no lock yet: wait "+wait.String()+" for the quarantine of new, restarted or flushed servers to end",
+			"for", wait, "servers", len(s.nodes))
 	}
 	clocks := s.clocks.compare(driver.Now(), samples)
 	s.clocks.settle(&clocks)
@@ -201,7 +202,7 @@ func (n *node) checkServer(info string, hello map[string]any) error {
 	case role != "master":
 		return fmt.Errorf("%w: the server does not report the role master in INFO or HELLO: Redlock needs direct connections to independent masters", driver.ErrUnsupported)
 	case redisconn.InfoField(info, "run_id") == "" && n.quarantine.enabled && hello["server"] != "miniredis": // which has no snapshots
-		return fmt.Errorf("%w: the server reports no run_id in INFO, so a restart from an old snapshot would go unnoticed: use another server, or accept that risk with quarantine=off", driver.ErrUnsupported)
+		return fmt.Errorf("%w: the server reports no run_id in INFO, so a restart from an old snapshot would go unnoticed: use a server that reports it, such as Redis or Valkey", driver.ErrUnsupported)
 	case !n.allowEviction:
 		return redisconn.CheckEviction(info)
 	}

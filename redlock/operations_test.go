@@ -242,7 +242,7 @@ func TestFreshServersExplainThemselves(t *testing.T) {
 		t.Errorf("a read-only Open wrote %q", keys)
 	}
 	_, err = open1(t, defaultURL(ss.addrs())).TryAcquire(t.Context(), "n")
-	if !errors.Is(err, lock.ErrUnavailable) || strings.Count(err.Error(), "quarantine=off") != 1 {
+	if !errors.Is(err, lock.ErrUnavailable) || strings.Count(err.Error(), "wait until") != 1 || strings.Contains(err.Error(), "quarantine=off") {
 		t.Errorf("TryAcquire: %v", err)
 	}
 }

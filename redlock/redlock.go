@@ -49,6 +49,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/storekit/storelog"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
 // Options are the settings for [New]. The zero value is ready to use.
@@ -72,7 +74,7 @@ type Options struct {
 	Quarantine Quarantine
 
 	// Logger gets warnings about servers that do not vote, or do not answer, when the
-	// Locker is opened; slog.Default() if nil.
+	// Locker is opened. If it is nil, the [lock.Logger] given to New is used, or else slog.Default().
 	Logger *slog.Logger
 
 	// AllowEviction accepts servers that may evict locks when their memory is full.
@@ -94,8 +96,8 @@ type Options struct {
 // quarantine begins when a Locker first notices this.
 type Quarantine uint8
 
-// With On, such a server has no vote for MaxTTL. With Off, it votes at once: use that in
-// tests, or for servers that never held a lock. Otherwise Off allows two holders after a restart.
+// With On, such a server has no vote for MaxTTL. With Off, it votes at once: use that only in
+// tests, because it allows two holders after a restart.
 const (
 	On Quarantine = iota
 	Off
@@ -136,7 +138,7 @@ func (o *Options) check() error {
 // If none answers, New returns [lock.ErrUnavailable]. An even number of servers is
 // accepted, but is no better than one less.
 func New(ctx context.Context, clients []*goredis.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	s, err := NewBackend(ctx, clients, o)
+	s, err := NewBackend(warmup.With(ctx, opts), clients, o)
 	if err != nil {
 		return nil, err
 	}
@@ -175,16 +177,6 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	if err != nil {
 		return nil, err
 	}
-	log := o.Logger
-	if log == nil {
-		log = slog.Default()
-	}
-	if warning := redisconn.HookWarning(clients[0]); warning != "" {
-		log.Warn("lock: Redlock sends its requests without hooks: " + warning)
-	}
-	if len(clients)%2 == 0 {
-		log.Warn("lock: Redlock has an even number of servers; one fewer would tolerate as many failures", "servers", len(clients))
-	}
 	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: checkup.IsReadOnly(ctx)}
 	s.keyspace, s.counter = keyspace, lockKeys{lock: keyspace.Internal() + counterKey}
 	s.life, s.stop = context.WithCancel(context.Background())
@@ -192,9 +184,16 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	for i, c := range clients {
 		s.nodes, s.all = append(s.nodes, s.newNode(i, c)), append(s.all, i)
 	}
+	log := storelog.Choose(ctx, o.Logger)
 	if err := s.connect(ctx, log); err != nil {
 		s.Close() //nolint:errcheck // the reason is err
 		return nil, err
+	}
+	if warning := redisconn.HookWarning(clients[0]); warning != "" {
+		log.Warn("lock: Redlock sends its requests without hooks: " + warning)
+	}
+	if len(clients)%2 == 0 {
+		log.Warn("lock: Redlock has an even number of servers; one fewer would tolerate as many failures", "servers", len(clients))
 	}
 	if !s.readOnly {
 		go s.watch()

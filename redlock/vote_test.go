@@ -229,7 +229,7 @@ func TestOpenTellsWhatIsAmiss(t *testing.T) {
 	ss := start(t, 3, testserver.RedisOptions{})
 	l := logs(t)
 	open1(t, urlOf(ss.addrs(), ""))
-	if text := l.take(); !strings.Contains(text, "no lock yet") || !strings.Contains(text, "quarantine=off") || !strings.Contains(text, "for=1m") && !strings.Contains(text, "for=5") {
+	if text := l.take(); !strings.Contains(text, "no lock yet: wait ") || strings.Contains(text, "quarantine=off") || !strings.Contains(text, "for=1m") && !strings.Contains(text, "for=5") {
 		t.Errorf("fresh servers: %q", text)
 	}
 	open1(t, urlOf(ss.addrs(), "quarantine=off"))

@@ -20,6 +20,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/storelog"
 )
 
 const doctorLong = `Doctor checks a store's configuration and state, and prints each problem with its
@@ -210,9 +211,10 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 		}
 	}
 	e.scheme = u.Scheme
-	opts := lockerOptions(u)
+	log := report.New(report.Options{Quiet: true}).Logger() // the findings have the notes
+	opts := append(lockerOptions(u), lock.Logger(log))
 	all = checkup.URL(e.url)
-	s, err := open.Open(checkup.ReadOnly(ctx), u)
+	s, err := open.Open(storelog.With(checkup.ReadOnly(ctx), log), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
 		return append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}), nil
 	} else if err != nil {
@@ -238,7 +240,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 
 // lockerOptions reads the parameters of u that must fit the store's limits.
 func lockerOptions(u *driver.URL) []lock.SetupOption {
-	opts := []lock.SetupOption{lock.Logger(report.New(report.Options{Quiet: true}).Logger())} // the findings have the notes
+	var opts []lock.SetupOption
 	for name, option := range map[string]func(time.Duration) lock.Option{
 		"ttl": lock.TTL, "grace": lock.Grace, "min_hold": lock.MinHold, "max_hold": lock.MaxHold,
 	} {

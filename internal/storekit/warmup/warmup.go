@@ -13,18 +13,19 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/engine/settings"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/storelog"
 )
 
 type key struct{}
 
-// With marks the ctx that opens a store for a Locker with opts. It leaves mistakes, such as a nil
-// ctx, for the store and the Locker to report.
+// With marks the ctx that opens a store for a Locker with opts, also for [storelog.Choose]. It
+// leaves mistakes, such as a nil ctx, for the store and the Locker to report.
 func With[O settings.SetupOption](ctx context.Context, opts []O) context.Context {
 	var s settings.Locker
 	if ctx == nil || settings.Setup(&s, opts...) != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, key{}, s.Lock)
+	return context.WithValue(storelog.With(ctx, s.Log), key{}, s.Lock)
 }
 
 // IsForLocker reports whether ctx comes from [With].

@@ -111,7 +111,8 @@ func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 			h.handleLockRecord(record)
 			return nil
 		}
-		if a.Key != "backend" {
+		repeatsMessage := a.Key == "for" || a.Key == "servers"
+		if a.Key != "backend" && !repeatsMessage {
 			parts = append(parts, a.Value.String())
 		}
 	}
