@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"os"
 	"syscall"
 	"testing"
 
@@ -15,8 +16,13 @@ import (
 
 func TestClassify_AddsOneClassAndKeepsTheCause(t *testing.T) {
 	for cause, want := range map[error]error{
-		io.ErrUnexpectedEOF: driver.ErrUnavailable,
-		context.Canceled:    driver.ErrUnavailable,
+		io.ErrUnexpectedEOF:                   driver.ErrUnavailable,
+		context.Canceled:                      driver.ErrUnavailable,
+		syscall.ECONNRESET:                    driver.ErrUnavailable,
+		io.ErrClosedPipe:                      driver.ErrUnavailable,
+		net.ErrClosed:                         driver.ErrUnavailable,
+		fmt.Errorf("send: %w", syscall.EPIPE): driver.ErrUnavailable,
+		os.NewSyscallError("connect", syscall.EHOSTUNREACH): driver.ErrUnavailable,
 		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}: driver.ErrUnavailable,
 		&fs.PathError{Op: "open", Err: syscall.EMFILE}:      driver.ErrUnavailable,
 		&fs.PathError{Op: "open", Err: syscall.EACCES}:      ErrRefused,
