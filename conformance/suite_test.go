@@ -37,6 +37,24 @@ func TestConformance_Maintenance(t *testing.T) {
 	t.Log(res)
 }
 
+func TestGuide_ServerWithOnlyAURL_Passes_Long(t *testing.T) {
+	expect.Slow(t)
+	page, err := os.ReadFile("../docs/internals/writing.md")
+	expect.OK(t, err)
+	_, list, _ := strings.Cut(string(page), `Without: []string{"`)
+	list, _, _ = strings.Cut(list, `"}`)
+	conformance.Run(t, conformance.Subject{
+		Start: func(ctx context.Context) (*conformance.Server, error) {
+			server, err := broken("").Start(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return &conformance.Server{URL: server.URL, Stop: server.Stop}, nil
+		},
+		Without: strings.Split(list, `", "`),
+	})
+}
+
 // TestChecksAreNamed: each check has a name of its own, and its rule is a sentence.
 func TestChecksAreNamed(t *testing.T) {
 	names := make(map[string]bool)
