@@ -133,8 +133,24 @@ func unknownCommand(parent *cobra.Command, word string) error {
 	return fmt.Errorf("unknown command %q%s", word, didYouMean(parent, word, ""))
 }
 
+// meantFlags lists what users mean by a flag that the subcommand lacks. The flag with the closest
+// spelling would mislead them.
+var meantFlags = map[string][]string{
+	"ttl":      {"for"},
+	"max-hold": {"for"},
+	"for":      {"max-hold", "ttl"},
+	"timeout":  {"wait", "max-hold", "for"},
+}
+
 // similarFlags returns the end of the message about the unknown flag name.
 func similarFlags(cmd *cobra.Command, name string) string {
+	if meant, ok := meantFlags[name]; ok && cmd.Flag(name) == nil {
+		meant = slices.DeleteFunc(slices.Clone(meant), func(flag string) bool { return cmd.Flag(flag) == nil })
+		if len(meant) == 0 {
+			return ""
+		}
+		return "; did you mean --" + strings.Join(meant, " or --") + "?"
+	}
 	var flags cobra.Command // cobra compares only the names of commands
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		flags.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})

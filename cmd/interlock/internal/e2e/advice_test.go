@@ -55,6 +55,8 @@ func TestArguments_NewUsersMistake_IsNamed(t *testing.T) {
 			`completion bahs`:                 "did you mean bash?",
 			`run --wiat 1m n -- true`:         "did you mean --wait?",
 			`run -wait 1m n -- true`:          "did you mean --wait?",
+			`acquire --ttl 1h n`:              "did you mean --for?",
+			`run --timeout 1m n -- true`:      "did you mean --wait or --max-hold?",
 			`run n df -h`:                     "try: interlock run n -- df -h\n",
 			`run n ls -la`:                    "try: interlock run n -- ls -la\n",
 			`run --ticket ilk1_XZQ df -h`:     "missing -- before",
