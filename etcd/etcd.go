@@ -45,6 +45,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
 
@@ -111,7 +112,7 @@ func New(ctx context.Context, client *clientv3.Client, o Options, opts ...lock.S
 func NewBackend(ctx context.Context, client *clientv3.Client, o Options) (driver.Store, error) {
 	st, err := storeOnClient(ctx, client, o)
 	if err != nil {
-		return nil, fmt.Errorf("etcd: %w", err)
+		return nil, fmt.Errorf("etcd: %w", connhint.ForClient(err))
 	}
 	return st, nil
 }

@@ -56,6 +56,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
@@ -123,7 +124,7 @@ func New(ctx context.Context, pool *pgxpool.Pool, o Options, opts ...lock.SetupO
 func NewBackend(ctx context.Context, pool *pgxpool.Pool, o Options) (driver.Store, error) {
 	st, err := storeFromPool(ctx, pool, o)
 	if err != nil {
-		return nil, fmt.Errorf("postgres: %w", err)
+		return nil, fmt.Errorf("postgres: %w", connhint.ForClient(err))
 	}
 	return st, nil
 }

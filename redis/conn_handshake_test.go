@@ -7,7 +7,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // An address that leads to something else is an error at the opening that says
@@ -37,7 +36,7 @@ func TestMisdirected(t *testing.T) {
 		{"no TLS to a server with, as a Cluster", "redis://" + tls.Addr() + "?cluster=true", []string{"TLS", "rediss://"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			b, err := expect.Open(t.Context(), c.url)
+			b, err := lock.OpenBackend(t.Context(), c.url)
 			if err == nil {
 				b.Close()
 				t.Fatal("it was opened")

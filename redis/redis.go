@@ -56,6 +56,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -139,7 +140,7 @@ func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ..
 func NewBackend(ctx context.Context, client goredis.UniversalClient, o Options) (driver.Store, error) {
 	s, err := newStore(ctx, client, o, nil)
 	if err != nil {
-		return nil, fmt.Errorf("redis: %w", err)
+		return nil, fmt.Errorf("redis: %w", connhint.ForClient(err))
 	}
 	return s, nil
 }

@@ -43,9 +43,6 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	client := a.client(!o.AllowEviction)
 	b, err := newStore(ctx, client.UniversalClient, o, client)
 	if err != nil {
-		if a.TLS == nil && !a.Unix && redisconn.HungUp(err) {
-			err = fmt.Errorf("%w (if the server requires TLS, use %ss://)", err, a.Plain)
-		}
 		if host := strings.Join(a.addrs, ","); !strings.Contains(err.Error(), a.addrs[0]) {
 			err = fmt.Errorf("%s: %w", host, err)
 		}

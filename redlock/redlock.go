@@ -48,6 +48,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/storelog"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
@@ -149,7 +150,7 @@ func New(ctx context.Context, clients []*goredis.Client, o Options, opts ...lock
 func NewBackend(ctx context.Context, clients []*goredis.Client, o Options) (driver.Store, error) {
 	s, err := newStore(ctx, clients, o)
 	if err != nil {
-		return nil, fmt.Errorf("redlock: %w", err)
+		return nil, fmt.Errorf("redlock: %w", connhint.ForClient(err))
 	}
 	return s, nil
 }

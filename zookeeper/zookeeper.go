@@ -48,6 +48,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
+	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
@@ -132,7 +133,7 @@ func New(ctx context.Context, servers []string, o Options, opts ...lock.SetupOpt
 func NewBackend(ctx context.Context, servers []string, o Options) (driver.Store, error) {
 	st, err := newStore(ctx, servers, o, nil)
 	if err != nil {
-		return nil, fmt.Errorf("zookeeper: %w", err)
+		return nil, fmt.Errorf("zookeeper: %w", connhint.ForClient(err))
 	}
 	return st, nil
 }

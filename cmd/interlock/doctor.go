@@ -20,6 +20,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/storelog"
 )
 
@@ -218,7 +219,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
 		return append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}), nil
 	} else if err != nil {
-		return all, err
+		return all, connhint.ForURL(u.Scheme, err)
 	}
 	e.traits = s.Traits()
 	if l, err := lock.New(s, opts...); err != nil {

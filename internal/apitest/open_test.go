@@ -17,6 +17,8 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/engine/settings"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/virtualtime"
+	"github.com/interlock-go/lock/memory"
 )
 
 var schemes atomic.Int64
@@ -291,4 +293,40 @@ func TestRegisterPanics(t *testing.T) {
 			register()
 		}()
 	}
+}
+
+func TestTimeout_TooShort_IsNamed(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		within := func(d time.Duration) context.Context {
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			t.Cleanup(cancel)
+			return ctx
+		}
+		want := func(err, class error, text string) {
+			t.Helper()
+			if !errors.Is(err, class) || !strings.Contains(err.Error(), text) {
+				t.Errorf("got %v, want %v with %q", err, class, text)
+			}
+		}
+		silent := registerTest(t, func(ctx context.Context, _ *driver.URL) (driver.Store, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		_, err := lock.Open(within(5), silent+"://")
+		want(err, lock.ErrUnavailable, "needs a unit")
+		_, err = lock.Open(within(time.Second), silent+"://")
+		want(err, context.DeadlineExceeded, "deadline of 1s")
+
+		l, err := lock.New(memory.NewStore())
+		expect.OK(t, err)
+		defer l.Close()
+		_, err = l.Acquire(within(0), "n")
+		want(err, lock.ErrUnavailable, "before the store was asked")
+		_, err = l.TryAcquire(within(0), "n")
+		want(err, context.DeadlineExceeded, "before the store was asked")
+		_, err = l.Acquire(t.Context(), "n")
+		expect.OK(t, err)
+		_, err = l.Acquire(t.Context(), "n", lock.MaxWait(5))
+		want(err, lock.ErrHeld, "5ns (MaxWait needs a unit")
+	})
 }

@@ -34,6 +34,7 @@ func TestOpen_RedisTLSSettings_AreHonoured(t *testing.T) {
 	c := r.Certs()
 	expand := strings.NewReplacer("RIGHT", r.Addr(), "WRONG", strings.Replace(r.Addr(), "127.0.0.1", "wrong.test.", 1), "$CA", c.CA, "$OTHER", c.Cert).Replace
 	for rest, want := range map[string]string{
+		"RIGHT?ssl=true":                                     "parameter ca=FILE",
 		"RIGHT?ssl_cert_reqs=required":                       untrusted,
 		"RIGHT?ssl_cert_reqs=optional":                       untrusted,
 		"RIGHT?ssl_cert_reqs=required&ssl_ca_certs=$CA":      "",
@@ -63,4 +64,27 @@ func TestOpen_PostgresCA_IsCheckedWheneverTLSIsUsed(t *testing.T) {
 	}
 	address, _, _ := strings.Cut(plain.URL(), "?")
 	wantOpen(t, address+"?sslrootcert="+secure.Certs().CA, "")
+}
+
+func TestOpen_TLSMistake_NamesTheRemedy_Long(t *testing.T) {
+	t.Parallel()
+	start := func(tls bool) map[string]string {
+		redis := testserver.NeedRedis(t, testserver.RedisOptions{TLS: tls}).Addr()
+		return map[string]string{
+			"redis":     redis,
+			"redlock":   redis,
+			"etcd":      testserver.NeedEtcd(t, testserver.EtcdOptions{TLS: tls}).Addrs()[0],
+			"zookeeper": testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{TLS: tls}).Addrs()[0],
+		}
+	}
+	plain := start(false)
+	for scheme, secure := range start(true) {
+		wantOpen(t, scheme+"://"+secure, scheme+"s://")
+		wantOpen(t, scheme+"s://"+secure, "parameter ca=FILE")
+		wantOpen(t, scheme+"s://"+plain[scheme], scheme+":// connects without encryption")
+	}
+	for tls, want := range map[bool]string{true: "sslrootcert=FILE", false: "turn on TLS"} {
+		addr := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true, TLS: tls}).Addr()
+		wantOpen(t, "postgres://postgres@"+addr+"/postgres?sslmode=verify-full", want)
+	}
 }

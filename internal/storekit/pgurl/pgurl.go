@@ -163,6 +163,9 @@ func (s *Settings) parse(keywords map[string]string) (*pgconn.Config, error) {
 		parseErr.ConnString = "" // it has secrets
 	}
 	message := strings.TrimPrefix(err.Error(), "cannot parse ``: ")
+	if strings.HasPrefix(message, "invalid connect_timeout") {
+		message = "invalid connect_timeout: write whole seconds without a unit, as in connect_timeout=10"
+	}
 	if keywords["sslcert"] != "" && keywords["sslkey"] == "" {
 		message += "; a CA file, which Prisma calls sslcert, goes in sslrootcert"
 	}

@@ -135,6 +135,7 @@ func TestErrorsGiveTheCause(t *testing.T) {
 		"search_path=a%00user%00b":  "NUL byte",
 		"sslcrl=list":               "revocation",
 		"host=h:5432":               "port=",
+		"connect_timeout=5s":        "whole seconds",
 		"hostaddr=name":             "IP address",
 		"dbname=a&database=b":       "conflict",
 		"sslrootcert=huge":          "larger than",

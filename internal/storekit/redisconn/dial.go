@@ -42,7 +42,7 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 		}
 	}
 	if err != nil && !dialer.IsDialError(err) && !speaksTLS(err) {
-		err = fmt.Errorf("TLS handshake: %w (if the server does not use TLS, use %s://)", err, a.Plain)
+		err = fmt.Errorf("TLS handshake: %w", err)
 	}
 	return conn, err
 }

@@ -128,7 +128,7 @@ func (g *guard) run(control *os.File, argv []string) int {
 	g.deadline = first.Deadline
 	now, err := elapsed()
 	if err != nil || g.deadline != 0 && g.deadline <= now {
-		g.report(guardEvent{Ended: true, Aborted: true, Err: "lock expired before the command started"})
+		g.report(guardEvent{Ended: true, Aborted: true, Err: "lock expired before the command started: if this repeats, use a longer TTL"})
 		return exitcode.OS
 	}
 	if g.pid, err = startCommand(argv); err != nil {
