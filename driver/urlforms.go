@@ -43,7 +43,7 @@ func missingScheme(s string) error {
 	case !hasScheme && sqliteDSN.MatchString(s):
 		return errors.New(sqliteAdvice)
 	case strings.HasPrefix(s, "jdbc:"): // its defaults for TLS are not ours
-		return errors.New(`remove "jdbc:" before the scheme, and state the TLS mode, as in postgresql://user@host/database?sslmode=verify-full or mysql://user@host?ssl-mode=REQUIRED`)
+		return errors.New(`remove "jdbc:" before the scheme, and state the TLS mode, as in postgresql://user@host/database?sslmode=verify-full or mysql://user@host?ssl-mode=VERIFY_IDENTITY`)
 	case strings.HasPrefix(s, "r2dbc:"):
 		return errors.New(`remove "r2dbc:" before the scheme`)
 	case clientCommand.MatchString(s):
@@ -63,7 +63,7 @@ func missingScheme(s string) error {
 	case strings.Contains(s, "server="):
 		return errors.New(`missing "scheme://": write Server=…;Database=… as postgres://user:password@host/database, or with mysql://`)
 	case strings.Contains(s, "host=") || strings.Contains(s, "dbname="):
-		return errors.New(`missing "scheme://": write a keyword/value string as postgres://user:password@host:5432/database?sslmode=require`)
+		return errors.New(`missing "scheme://": write a keyword/value string as postgres://user:password@host:5432/database?sslmode=verify-full`)
 	case strings.HasPrefix(s, "file:") || strings.HasPrefix(s, "/"):
 		return errors.New(`missing "scheme://": write a directory as file:///var/lib/locks`)
 	}

@@ -20,7 +20,7 @@ func (s *store) Checkup(context.Context) ([]checkup.Finding, error) {
 	case errors.Is(err, fs.ErrPermission):
 		all = append(all, checkup.Unchecked("the token counters: "+err.Error(), why, "run doctor as the user who takes the locks"))
 	case err != nil:
-		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: why, Mend: "restore the file, or remove all counters while no lock is held"})
+		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: why, Mend: "restore the file, or remove all counters while no lock is held, which can set tokens back if the clock is behind"})
 	}
 	return all, nil
 }

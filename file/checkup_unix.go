@@ -18,6 +18,6 @@ func checkWritable(dir string) []checkup.Finding {
 		Grave: true,
 		What:  "this user cannot create files in " + dir + ": " + err.Error(),
 		Why:   "every lock is a file, so every acquisition fails",
-		Mend:  "grant write access, or use another directory",
+		Mend:  "grant write access, or use another directory in all programs",
 	}}
 }

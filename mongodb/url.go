@@ -147,7 +147,7 @@ func (s *settings) readVerification(u *driver.URL, spelled urlparam.Settings) {
 		if spelled.Has(setting) && !stated && !standard {
 			u.Mistake("parameter %q requires TLS: add tls=true", spelled.Name(setting))
 		} else if spelled.Has(setting) && !stated {
-			s.findings = checkup.WeakTLS(setting+" alone leaves TLS off, unlike in some other drivers", "add tls=true, or tls=false to go without")
+			s.findings = checkup.WeakTLS(setting+" alone leaves TLS off, unlike in some other drivers", "add tls=true")
 		}
 	}
 }

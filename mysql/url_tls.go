@@ -90,7 +90,7 @@ func applySSLSwitches(u *driver.URL, s urlparam.Settings, config *client.Config,
 		}
 	}
 	if least == sslRequired && most > least { // clients disagree on the default
-		u.Mistake("parameter %q does not say whether to verify the server: add ssl-mode=VERIFY_IDENTITY, VERIFY_CA or REQUIRED", name)
+		u.Mistake("parameter %q does not say whether to verify the server: add ssl-mode=VERIFY_IDENTITY (VERIFY_CA accepts any name, and REQUIRED any certificate)", name)
 	}
 	return least
 }
@@ -138,7 +138,7 @@ func tlsFindings(s urlparam.Settings, config *client.Config, mode sslMode) []che
 		return checkup.WeakTLS("verifying only the CA, without naming one, accepts any public certificate", "add ca=FILE, or use ssl-mode=VERIFY_IDENTITY")
 	case strings.EqualFold(name, "trustServerCertificate") && !s.Has("ssl-mode") && !s.Has("ssl_verify_identity"):
 		return checkup.WeakTLS(name+"=false does not verify the server's host name, unlike in MariaDB's JDBC driver",
-			"add ssl-mode=VERIFY_IDENTITY, or ssl-mode=VERIFY_CA to accept any name")
+			"add ssl-mode=VERIFY_IDENTITY")
 	}
 	return nil
 }
@@ -164,6 +164,6 @@ func checkKeyRetrieval(u *driver.URL, s urlparam.Settings, config *client.Config
 		return
 	}
 	if allowed, ok := boolean.Parse(s.Value("allowPublicKeyRetrieval")); ok && !allowed {
-		u.Mistake("allowPublicKeyRetrieval=false cannot be enforced without TLS: use mysqls://, set ssl-mode=REQUIRED, or remove it")
+		u.Mistake("allowPublicKeyRetrieval=false cannot be enforced without TLS: use mysqls://, or set ssl-mode=VERIFY_IDENTITY")
 	}
 }

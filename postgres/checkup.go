@@ -78,10 +78,10 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		}
 		if r[6] != "" && r[7] == "none" {
 			found(true, "synchronous_standby_names is "+strconv.Quote(r[6])+", and no such standby is connected", "commits wait for it, and so does each lock with a fencing token",
-				"start the standby, or: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf()")
+				"start the standby; if you clear synchronous_standby_names instead, a failover can lose commits and set tokens back")
 		}
 		if ms := number(8); 0 < ms && ms < 1000 {
-			found(false, "statement_timeout is "+r[8]+" ms", "statements that wait for a lock time out", "ALTER ROLE CURRENT_USER SET statement_timeout = 0")
+			found(false, "statement_timeout is "+r[8]+" ms", "statements that wait for a lock time out", "give the locks their own role, so that other queries keep the limit, and as that role run: ALTER ROLE CURRENT_USER SET statement_timeout = 0")
 		}
 		proxy, err = detectPgpool(ctx, plainConn{c})
 		return err

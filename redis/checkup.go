@@ -79,7 +79,7 @@ func (s *store) checkServer(ctx context.Context, server goredis.UniversalClient)
 	if n := redisconn.InfoField(info, "connected_slaves"); n != "" && n != "0" && s.replicas.of == 0 {
 		all = append(all, checkup.Finding{
 			Grave: true, What: fmt.Sprintf("%s: locks do not wait for its %s replicas", addr, n),
-			Why: "after a failover the new master may lack a held lock, which allows a second holder", Mend: "add replicas=1 to the URL",
+			Why: "after a failover the new master may lack a held lock, which allows a second holder", Mend: "set the URL parameter replicas=1, which makes that rare; locks then need a replica that is up",
 		})
 	}
 	return all, nil

@@ -328,7 +328,7 @@ func TestEviction(t *testing.T) {
 	s := startServer(t, "--maxmemory", "100mb", "--maxmemory-policy", "volatile-ttl")
 	ctx := t.Context()
 	_, err := expect.Open(ctx, s.url(""))
-	if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "volatile-ttl") || !strings.Contains(err.Error(), "eviction=allow") {
+	if !errors.Is(err, driver.ErrUnsupported) || !strings.Contains(err.Error(), "volatile-ttl") || !strings.Contains(err.Error(), "eviction=allow) skips this check, and allows two holders") {
 		t.Errorf("by URL: %v", err)
 	}
 	client := s.admin()

@@ -154,7 +154,7 @@ func (s stores) checkSecondVariable() error {
 	if err == nil && configfile.Includes(url, s.url, s.second) {
 		return nil
 	}
-	return cmp.Or(err, fmt.Errorf("LOCK_SECOND_URL names a store that %s does not have: put it in the entry's second_url, or leave the variable empty", s.entry.label()))
+	return cmp.Or(err, fmt.Errorf("LOCK_SECOND_URL names a store that %s does not have: put it in the entry's second_url, or leave the variable empty if these locks are not moving", s.entry.label()))
 }
 
 // checkEntry checks the entry's needs for a command that then uses its stores one by one.

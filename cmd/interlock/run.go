@@ -250,7 +250,7 @@ func (o *runOptions) check(cmd *cobra.Command) error {
 	case !given("once-per") && given("lock"):
 		return errors.New("--lock requires --once-per; to hold two locks without it: interlock run A -- interlock run B -- COMMAND")
 	case o.entry != nil && o.entry.purpose == config.Correctness && (o.shared || o.slots != 1):
-		return fmt.Errorf("%s is for correctness, but --shared and --slots give no fencing token: use an entry for efficiency", o.entry.label())
+		return fmt.Errorf("%s is for correctness, but --shared and --slots give no fencing token: remove the flag, or use an entry for efficiency if an extra holder only wastes work", o.entry.label())
 	case o.skipIfDone > 0 && o.slots != 1:
 		return errors.New("--skip-if-done requires an exclusive lock: remove --slots")
 	case o.skipIfDone > 0 && o.minHold > 0:

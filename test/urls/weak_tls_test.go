@@ -56,6 +56,9 @@ func wantWarning(t *testing.T, url, want string) {
 	if !strings.Contains(log.String(), want) || want == "" && log.Len() > 0 {
 		t.Errorf("%s: the log has %q, want %q", url, &log, want)
 	}
+	if strings.Contains(log.String(), "to accept any") {
+		t.Errorf("%s: the warning offers weaker TLS: %s", url, &log)
+	}
 	s, err := lock.OpenBackend(checkup.ReadOnly(ctx), url)
 	expect.OK(t, err)
 	found, err := s.(checkup.Patient).Checkup(ctx)

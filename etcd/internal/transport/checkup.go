@@ -169,7 +169,7 @@ func (c *Client) checkMember(ctx context.Context, f *findings, m *pb.Member, sta
 		*f = append(*f, checkup.Unchecked("the free space of "+name, "etcd "+status.Version+" does not report its quota",
 			fmt.Sprintf("compare its %d MB with --quota-backend-bytes", status.DbSize>>20)))
 	} else if quota > 0 && status.DbSize > quota/10*8 {
-		f.grave(fmt.Sprintf("%s: database uses %d MB of its %d MB quota", name, status.DbSize>>20, quota>>20), "at the quota no lock can be acquired",
+		f.grave(fmt.Sprintf("%s: database uses %d MB of its %d MB quota", name, status.DbSize>>20, quota>>20), "at the quota no lock can be acquired; compaction frees space, but discards the history of all programs' keys",
 			"etcdctl compact $(etcdctl endpoint status -w json | jq '.[0].Status.header.revision') && etcdctl defrag --cluster")
 	}
 }

@@ -21,7 +21,7 @@ var advice = []struct {
 	hint error
 }{
 	{rpctypes.ErrAuthFailed, errors.New("wrong user or password")},
-	{rpctypes.ErrUserEmpty, errors.New("authentication required; use etcd://user:password@host")},
+	{rpctypes.ErrUserEmpty, errors.New("authentication required; write user:password@ before the host")},
 	{rpctypes.ErrAuthNotEnabled, errors.New("authentication is disabled on the cluster; remove the user from the URL")},
 	{rpctypes.ErrPermissionDenied, errors.New("insufficient rights; grant readwrite on the key prefix with etcdctl role grant-permission")},
 	{rpctypes.ErrNoSpace, errors.New("storage quota exceeded; compact, defragment and disarm the NOSPACE alarm")},

@@ -146,7 +146,7 @@ func (t *Traits) orRaiseMaximum(total time.Duration) string {
 		switch {
 		case total <= g.MaxTTL:
 		case g.Backend == "redlock":
-			raise = append(raise, fmt.Sprintf("max_ttl to %v in the URL of every Redlock client", total))
+			raise = append(raise, fmt.Sprintf("max_ttl to %v in the URL of every Redlock client (each quarantine then lasts that long)", total))
 		case g.Backend == "zookeeper":
 			raise = append(raise, fmt.Sprintf("maxSessionTimeout to %d on every ZooKeeper server", total.Milliseconds()))
 		default:

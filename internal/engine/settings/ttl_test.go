@@ -39,14 +39,14 @@ func TestCheck_RefusedTTL_EndsWithItsRemedy(t *testing.T) {
 		{inSeconds, Lock{TTL: 2 * time.Hour, NoRenew: true}, " with renewal on, and limit the work with MaxHold (max_hold)"},
 		{inSeconds, Lock{TTL: 2 * time.Hour, Detachable: true}, ": use 1h0m0s or less"},
 		{inSeconds, Lock{TTL: 5 * second, Grace: time.Hour, GraceIfExpiring: time.Hour}, ": use a TTL of 2s with a leader.StopWithin of at most 59m58s"},
-		{traits(redlock), Lock{TTL: time.Minute, Grace: second}, ": use a TTL of 59s or less; or raise max_ttl to 1m1s in the URL of every Redlock client"},
+		{traits(redlock), Lock{TTL: time.Minute, Grace: second}, ": use a TTL of 59s or less; or raise max_ttl to 1m1s in the URL of every Redlock client (each quarantine then lasts that long)"},
 		{traits(redlock), Lock{TTL: 25 * time.Hour}, "(max_hold)"},
 		{traits(redlock), Lock{TTL: second, Grace: time.Duration(1<<63 - 1).Truncate(second)}, "of at most 59.9s"},
 		{traits(zooKeeper), Lock{TTL: 8 * second}, "tick in the URL"},
 		{pairOf(other, zooKeeper), Lock{TTL: second}, ": use 12s or more"},
 		{pairOf(other, zooKeeper), Lock{TTL: 2 * time.Hour}, "(max_hold)"},
 		{pairOf(redlock, zooKeeper), Lock{TTL: time.Minute}, "; or raise maxSessionTimeout to 60000 on every ZooKeeper server"},
-		{pairOf(redlock, zooKeeper), Lock{TTL: 2 * time.Minute}, "Redlock client, and maxSessionTimeout to 120000 on every ZooKeeper server"},
+		{pairOf(redlock, zooKeeper), Lock{TTL: 2 * time.Minute}, "Redlock client (each quarantine then lasts that long), and maxSessionTimeout to 120000 on every ZooKeeper server"},
 	} {
 		if err := c.lock.Check(c.store); !errors.Is(err, driver.ErrInvalid) || !strings.HasSuffix(err.Error(), c.want) {
 			t.Errorf("got %v, want ErrInvalid that ends in %q", err, c.want)

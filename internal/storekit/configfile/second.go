@@ -45,7 +45,7 @@ func Includes(url string, own ...string) bool {
 }
 
 var errSecondIgnored = errors.New("the file uses LOCK_URL but not LOCK_SECOND_URL, which is set, so a move would give two holders: " +
-	"add second_url: ${LOCK_SECOND_URL:-} to the entries that move, or leave the variable empty")
+	"add second_url: ${LOCK_SECOND_URL:-} to the entries that move, or leave the variable empty if none does")
 
 // CheckSecondURL refuses a file that follows LOCK_URL through a move, but on one store at a time.
 // It suffices that one entry takes part in the move. read has the results of Entry, by name.

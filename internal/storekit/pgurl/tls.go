@@ -78,10 +78,10 @@ func (s *Settings) Findings(config *pgconn.Config) []checkup.Finding {
 	case len(all) == 0 || !all[0].InsecureSkipVerify:
 	case s.onlySSLTrue && all[0].RootCAs == nil:
 		return checkup.WeakTLS("ssl=true does not verify the server's certificate, unlike in JDBC",
-			"add sslmode=verify-full, or sslmode=require to accept any certificate")
+			"add sslmode=verify-full, and sslrootcert=FILE for a private CA")
 	case s.onlySSLTrue:
 		return checkup.WeakTLS("ssl=true does not verify the server's host name, unlike in JDBC",
-			"add sslmode=verify-full, or sslmode=verify-ca to accept any name")
+			"add sslmode=verify-full")
 	case s.keywords["sslmode"] == "verify-ca" && all[0].RootCAs == nil:
 		return checkup.WeakTLS("sslmode=verify-ca without sslrootcert accepts any public certificate, unlike in libpq",
 			"add sslrootcert=FILE, or use sslmode=verify-full")

@@ -41,7 +41,7 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 		return n
 	}
 	if policy := InfoField(info, "maxmemory_policy"); policy != "" && policy != "noeviction" {
-		found(true, "maxmemory-policy is "+policy, "under memory pressure the server evicts locks, which allows a second holder", set("maxmemory-policy", "noeviction"))
+		found(true, "maxmemory-policy is "+policy, "under memory pressure the server evicts locks, which allows a second holder; with noeviction a full server rejects writes, so keep any cache on another server", set("maxmemory-policy", "noeviction"))
 	}
 	if most := number("maxmemory"); most > 0 && number("used_memory") > most/10*9 {
 		found(true, fmt.Sprintf("%d of %d MB of memory are in use", number("used_memory")>>20, most>>20), "locks cannot be acquired once maxmemory is reached", set("maxmemory", strconv.FormatInt(2*max(most, number("used_memory")), 10)))
@@ -73,7 +73,7 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 		}
 	} else {
 		all = append(all, checkup.Unchecked(addr+": persistence (appendonly, appendfsync)",
-			"CONFIG GET does not show these settings; "+effect("a restart may lose locks"), "grant +config|get, or as an administrator run: "+cli+" CONFIG GET '*append*'"))
+			"CONFIG GET does not show these settings; "+effect("a restart may lose locks"), "+config|get would let this user check, but also read the server's passwords; as an administrator run: "+cli+" CONFIG GET '*append*'"))
 	}
 	if most, now := number("maxclients"), number("connected_clients"); most > 0 && now > most/10*9 {
 		found(true, fmt.Sprintf("%d of %d connections are in use", now, most), "at maxclients, new clients cannot acquire locks and reconnecting ones cannot renew them", set("maxclients", strconv.FormatInt(2*max(most, now), 10)))

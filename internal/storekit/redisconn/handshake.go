@@ -60,7 +60,8 @@ type evictionError struct{ policy string }
 
 func (e *evictionError) Error() string {
 	return driver.ErrUnsupported.Error() + ": the server's maxmemory-policy is " + e.policy +
-		", which can evict held locks: set noeviction, or accept the risk with AllowEviction (eviction=allow in the URL)"
+		", which can evict held locks: use a server with noeviction, apart from any cache; " +
+		"AllowEviction (the URL parameter eviction=allow) skips this check, and allows two holders whenever memory is full"
 }
 
 func (e *evictionError) Is(target error) bool { return target == driver.ErrUnsupported }

@@ -22,7 +22,7 @@ func (r Record) Compare(other Record) int {
 }
 
 // ErrMalformedRecord says that a record's key holds other data.
-var ErrMalformedRecord = fmt.Errorf("%w: the record's key holds other data: use another prefix, or remove it with once.Remove or interlock forget", lock.ErrRefused)
+var ErrMalformedRecord = fmt.Errorf("%w: the record's key holds other data: use another prefix in all programs, or remove it with once.Remove or interlock forget", lock.ErrRefused)
 
 // recordPrelude sets generation and scheduled, which is -1 if the key holds other data.
 //
