@@ -247,7 +247,7 @@ func closeUnless(signals <-chan os.Signal, asked bool, l lock.Locker) error {
 		case err := <-closed:
 			return err
 		case <-enough:
-			return errors.New("interrupted: the lock may be released before --min-hold has passed")
+			return errors.New("interrupted: the lock may be released before the time of --min-hold or --skip-if-done has passed")
 		case s := <-signals:
 			asked = asked || supervise.IsEnding(s)
 		}

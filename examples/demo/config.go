@@ -33,8 +33,8 @@ func showConfig(ctx context.Context, out io.Writer, redisURL string) error {
 	if err := tryEntry(ctx, entry); err != nil {
 		return err
 	}
-	fmt.Fprint(out, "   Accepted: Redis now issues tokens. \"volatile\" accepts the risk that a\n",
-		"   failover sets them back, which etcd and ZooKeeper do not have.\n")
+	fmt.Fprint(out, "   Accepted: Redis now issues tokens, and \"volatile\" allows that a failover\n",
+		"   can set them back. etcd and ZooKeeper need neither setting.\n")
 	return nil
 }
 

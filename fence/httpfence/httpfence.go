@@ -16,7 +16,7 @@
 //
 // That check alone is not enough, because a later holder can arrive while the handler runs.
 // The handler must get the token with [Token], and check it again with each write. The
-// [guide] shows how.
+// [guide] shows how to fence a write.
 //
 // [guide]: https://github.com/interlock-go/lock/blob/main/docs/fencing.md
 package httpfence
