@@ -107,12 +107,12 @@ func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
 func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 	parts := []string{strings.TrimPrefix(record.Message, "lock: ")}
 	for a := range record.Attrs {
-		if a.Key == "name" {
+		switch a.Key {
+		case "name":
 			h.handleLockRecord(record)
 			return nil
-		}
-		repeatsMessage := a.Key == "for" || a.Key == "servers"
-		if a.Key != "backend" && !repeatsMessage {
+		case "backend", "for", "servers", "was", "is": // the message is clear without these values
+		default:
 			parts = append(parts, a.Value.String())
 		}
 	}
