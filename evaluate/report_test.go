@@ -14,10 +14,10 @@ import (
 	"github.com/interlock-go/lock/migrate"
 )
 
-// checkRows ignores the padding of the table.
+// checkRows takes rows in which " | " stands for the padding between cells.
 func checkRows(t *testing.T, r *Report, rows ...string) {
 	t.Helper()
-	text := regexp.MustCompile(` +`).ReplaceAllString(r.String(), " ")
+	text := regexp.MustCompile(`  +`).ReplaceAllString(r.String(), " | ")
 	for _, row := range rows {
 		if !strings.Contains(text, row+"\n") {
 			t.Errorf("the table has no row %q:\n%v", row, r)
@@ -52,11 +52,11 @@ func TestReport_DescribesEachLocker(t *testing.T) {
 		r, err := Compare(t.Context(), lockers, Options{Rounds: 1, Callers: 2})
 		expect.OK(t, err)
 		checkRows(t, r,
-			"Suits correctness yes opt-in opt-in no",
-			"Lock ends with connection no yes yes -",
-			"measured at a TTL of 2s 2s 2s 2s",
-			"grows with the TTL yes yes no -",
-			"Configured TTL 45s 30s 30s -")
+			"Suits correctness | yes | opt-in | opt-in | no",
+			"Lock ends with connection | no | yes | yes | -",
+			"measured at a TTL of | 2s | 2s | 2s | 2s",
+			"grows with the TTL | yes | yes | no | -",
+			"Configured TTL | 45s | 30s | 30s | -")
 	})
 }
 
@@ -66,7 +66,7 @@ func TestReport_MarksNoiseInsteadOfListingIt(t *testing.T) {
 		Results: []Result{{Name: "a", OneName: 300, TokenOneName: 99}, {Name: "b", OneName: 200, TokenOneName: 98}, {Name: "c", OneName: 199, TokenOneName: 50}},
 		Ties:    []Tie{{columnOneName, "b", "c"}, {columnOneName, "a+token", "b+token"}},
 	}
-	checkRows(t, r, "Locks/s, 4 callers *300 ≈200 ≈199\n with tokens ≈99 ≈98 50")
+	checkRows(t, r, "Locks/s, 4 callers | *300 | ≈200 | ≈199\n | with tokens | ≈99 | ≈98 | 50")
 	if strings.Contains(r.String(), "b and c") {
 		t.Errorf("the ties are listed:\n%v", r)
 	}

@@ -52,10 +52,10 @@ func TestBench(t *testing.T) {
 	checkRows(t, out,
 		`redis file redis-2`,
 		`Store redis file redis`,
-		`Suits correctness no opt-in opt-in`,
+		`Suits correctness no( opt-in){2}`,
 		`Frozen holder's lock ends after TTL never after TTL`,
-		`Hand-off FIGURE FIGURE FIGURE\n with tokens - FIGURE FIGURE`,
-		`Recovery FIGURE FIGURE FIGURE`,
+		`Hand-off( FIGURE){3}\n with tokens -( FIGURE){2}`,
+		`Recovery( FIGURE){3}`,
 		`measured at a TTL of 2s 2s 2s`,
 		`grows with the TTL yes no yes`,
 		`Configured TTL 30s 30s 45s`)
