@@ -2,7 +2,7 @@
 
 package main
 
-// make compare leaves these stores out, because their clients take minutes to compile.
+// make compare leaves these stores out, because their clients take long to compile.
 import (
 	_ "github.com/interlock-go/lock/kubernetes"
 	_ "github.com/interlock-go/lock/mongodb"

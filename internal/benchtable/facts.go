@@ -16,8 +16,8 @@ func (c comparison) facts() []Section {
 		return c.flag("Survives a "+fault.String(), func(g guarantees) bool { return g.Survives&fault != 0 })
 	}
 	return []Section{
-		{"", []Row{c.row("Store", func(x *result) Cell { return Cell{Text: x.Guarantees.Backend} })}},
 		{"Guarantees", []Row{
+			c.row("Store", func(x *result) Cell { return Cell{Text: x.Guarantees.Backend} }),
 			c.guarantee("Suits correctness", suitsCorrectness),
 			c.guarantee("Fencing tokens", func(g guarantees) string { return g.Fencing.String() }),
 			c.setting("Lock ends with connection", func(x *result) string { return yesNo(x.EndsWithConnection) }),

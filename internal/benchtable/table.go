@@ -44,7 +44,7 @@ type Table struct {
 
 // Section is a group of rows.
 type Section struct {
-	Title string // the first section has none
+	Title string
 	Rows  []Row
 }
 

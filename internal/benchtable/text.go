@@ -18,7 +18,7 @@ const (
 func (t Table) Text() string {
 	var b strings.Builder
 	for from := 0; from < len(t.Names); from += maxColumns {
-		b.WriteString(t.columns(from, min(from+maxColumns, len(t.Names))) + "\n")
+		b.WriteString(t.columns(from, min(from+maxColumns, len(t.Names))))
 	}
 	b.WriteString(wrap("* marks the clear best of a row, and ≈ a difference from another store that may be noise. " +
 		"p99, fairness, longest wait and recovery are not ranked."))
@@ -35,12 +35,8 @@ func (t Table) columns(from, to int) string {
 		fmt.Fprintf(w, "%-*s\t%s\t\n", labelWidth, label, strings.Join(cells, "\t"))
 	}
 	names := t.Names[from:to]
-	line("", names)
 	for _, s := range t.Sections {
-		if s.Title != "" {
-			line("", make([]string, len(names)))
-			line(strings.ToUpper(s.Title), names)
-		}
+		line(strings.ToUpper(s.Title), names)
 		for _, r := range s.Rows {
 			var cells []string
 			for _, c := range r.Cells[from:to] {
@@ -48,6 +44,7 @@ func (t Table) columns(from, to int) string {
 			}
 			line(r.Label, cells)
 		}
+		line("", make([]string, len(names)))
 	}
 	_ = w.Flush() // into memory
 

@@ -50,7 +50,7 @@ func TestBench(t *testing.T) {
 	}
 	t.Log("\n" + out)
 	checkRows(t, out,
-		`redis file redis-2`,
+		`GUARANTEES redis file redis-2`,
 		`Store redis file redis`,
 		`Suits correctness no( opt-in){2}`,
 		`Frozen holder's lock ends after TTL never after TTL`,
@@ -139,7 +139,7 @@ func TestBenchOfAll_Long(t *testing.T) {
 func TestBench_EqualURLs_AreMeasuredOnce(t *testing.T) {
 	args := []string{"memory://a", "memory://a", "memory://b"}
 	out, _, _ := bench(t, args...)
-	checkRows(t, out, `memory memory-3`, `memory-2 has the same URL as memory.*`)
+	checkRows(t, out, `GUARANTEES memory memory-3`, `memory-2 has the same URL as memory.*`)
 
 	out, _, _ = bench(t, append(args, "--json")...)
 	var report struct {
