@@ -193,6 +193,29 @@ func TestAcquire_EverySecondRequestOfOwnClientIsForeign_Works(t *testing.T) {
 	})
 }
 
+func TestConfirm_KeepAliveStreamOfOwnClientIsForeign_Renews(t *testing.T) {
+	forEachForeign(t, func(t *testing.T, ours, foreign *testserver.Etcd) {
+		ctx, a := expect.Context(t), addressOf(t, ours.Members[0])
+		st, err := storeOnClient(ctx, clientOf(t, append(ours.Addrs(), a.Addr())), Options{})
+		must(t, err)
+		l, err := lock.New(st)
+		must(t, err)
+		defer l.Close()
+		h := acquire(t, l, "n", lock.TTL(5*time.Minute))
+		a.passTo(t, foreign)
+		foreignLease, err := clientOf(t, foreign.Addrs()).Grant(ctx, 600)
+		must(t, err)
+		within(t, 30*time.Second, "a stream to the other cluster", func() bool {
+			_, err := st.client.KeepAlive(ctx, foreignLease.ID, time.Minute)
+			return err == nil
+		})
+		// Our server answers this read, so the other cluster is next in the round robin.
+		_, err = st.client.Get(ctx, "key")
+		must(t, err)
+		must(t, h.Confirm(ctx))
+	})
+}
+
 func TestTryAcquire_ForeignServerWithUsers_Unavailable(t *testing.T) {
 	for name, password := range map[string]string{"same password": hard, "other password": "other"} {
 		t.Run(name, func(t *testing.T) {

@@ -80,7 +80,7 @@ func (c *Client) KeepAlive(ctx context.Context, id clientv3.LeaseID, ttl time.Du
 		if c.leaseClient == nil {
 			return c.keepAliveOnce(ctx, id)
 		}
-		for denials, asked := 0, 1; ; {
+		for denials, newStreams := 0, 0; ; {
 			s, fresh := c.stream(last.Load())
 			last.Store(s)
 			ka, err := s.roundTrip(ctx, int64(id))
@@ -91,8 +91,11 @@ func (c *Client) KeepAlive(ctx context.Context, id clientv3.LeaseID, ttl time.Du
 				}
 				continue
 			}
-			if err == nil && ka.ttl <= 0 && asked < c.guard.servers() { // the stream may lead to another cluster
-				asked++
+			// The stream may lead to another cluster. So may the next one, because other requests have
+			// advanced the round robin meanwhile: only a new stream for each server reaches them all.
+			unknownLease := err == nil && ka.ttl <= 0
+			if servers := c.guard.servers(); unknownLease && servers > 1 && newStreams < servers {
+				newStreams++
 				continue
 			}
 			if err == nil || fresh || ctx.Err() != nil {
