@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock"
@@ -184,7 +185,13 @@ func TestAcquire_EverySecondRequestOfOwnClientIsForeign_Works(t *testing.T) {
 		a.passTo(t, foreign)
 		within(t, 30*time.Second, "a connection to the other cluster", func() bool { return a.Requests() > 0 })
 		for i := range 3 {
-			h, err := l.TryAcquire(t.Context(), fmt.Sprint(i), lock.TTL(time.Duration(12+i)*time.Second))
+			name, ttl := fmt.Sprint(i), lock.TTL(time.Duration(12+i)*time.Second)
+			h, err := l.TryAcquire(t.Context(), name, ttl)
+			// Until the Locker has met the other cluster, a lease can come from there. If a slow request
+			// was hedged, a copy may still use that lease, so the try fails instead of taking a new one.
+			if foreignLease := errors.Is(err, errEnded) || errors.Is(err, rpctypes.ErrLeaseNotFound); foreignLease && i == 0 {
+				h, err = l.TryAcquire(t.Context(), name, ttl)
+			}
 			must(t, err)
 			neverGranted(t, time.Second, h.Name(), l)
 			must(t, h.Confirm(t.Context()))
