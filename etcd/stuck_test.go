@@ -93,9 +93,9 @@ func TestWatchOnAFrozenMember(t *testing.T) {
 	must(t, next(t, "the lock that is free (its waiter's watch is on a frozen member)", waiter).Release(t.Context()))
 }
 
-// A lock still passes from holder to holder while one of three members is frozen.
+// A lock still passes from holder to holder while one of three members is frozen. The test runs
+// alone: the hedge delay grows with the round trip, and the login tests keep the processors busy.
 func TestHandOversWithAFrozenMember_Long(t *testing.T) {
-	t.Parallel()
 	e := cluster(t)
 	l := []lock.Locker{lockerOn(t, clientOf(t, e.Addrs())), lockerOn(t, clientOf(t, e.Addrs()))}
 	for _, l := range l { // each has its connections
