@@ -75,7 +75,8 @@ func (c *client) resume(d detached, opts ...lock.Option) handle {
 // awaitExpiry waits for a detached lock, and checks when it is granted, and with which token.
 func (c *client) awaitExpiry(d detached, what string) {
 	t := c.t
-	next := c.takeWithin(time.Until(d.latest)+t.expiryLag()+soon, d.name, t.withToken(lock.TTL(t.ttl(20*time.Second)))...)
+	ttl := t.ttl(10 * time.Second) // with a longer one, a waiter's poll interval can use up the rest of expiryLag
+	next := c.takeWithin(time.Until(d.latest)+t.expiryLag()+soon, d.name, t.withToken(lock.TTL(ttl))...)
 	if early := time.Until(d.until); early > 0 {
 		t.fail("another got the lock %v too early, %s: %w", early, what, errTwo)
 	}
