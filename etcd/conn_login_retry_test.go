@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -57,7 +57,7 @@ func TestInspect_SlowLogin_NewConnectionsAddNone(t *testing.T) {
 	pb.RegisterKVServer(server, member)
 	go server.Serve(listener)
 	defer server.Stop()
-	l, err := lock.Open(checkup.ReadOnly(t.Context()), "etcd://app:secret@"+listener.Addr().String())
+	l, err := lock.Open(contract.WithReadOnly(t.Context()), "etcd://app:secret@"+listener.Addr().String())
 	must(t, err)
 	defer l.Close()
 	if _, err := lock.Inspect(expect.Context(t), l, "n"); !errors.Is(err, lock.ErrRefused) || member.logins.Load() > 2 {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -360,7 +360,7 @@ func TestOpen_ReadOnlyOrNoSpace_MarkerComesWithTheFirstLock(t *testing.T) {
 	t.Parallel()
 	ours, foreign := twins(t)
 	a, alarm := addressOf(t, ours.Members[0]), spaceAlarm(t, clientOf(t, ours.Addrs()))
-	reader, err := lock.Open(checkup.ReadOnly(t.Context()), "etcd://"+a.Addr())
+	reader, err := lock.Open(contract.WithReadOnly(t.Context()), "etcd://"+a.Addr())
 	must(t, err)
 	defer reader.Close()
 	doctor(t, ours.URL())

@@ -19,6 +19,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/ulid"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -154,7 +155,7 @@ func TestHolderInFormat1(t *testing.T) {
 
 func doctor(t *testing.T, url string) []checkup.Finding {
 	t.Helper()
-	st, err := expect.Open(checkup.ReadOnly(t.Context()), url)
+	st, err := expect.Open(contract.WithReadOnly(t.Context()), url)
 	must(t, err)
 	defer st.Close()
 	found, err := st.(checkup.Patient).Checkup(t.Context())

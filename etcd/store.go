@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
@@ -37,6 +38,13 @@ type store struct {
 	ending     taskgroup.Group // revocations, for which Close waits first
 	bg         taskgroup.Group
 }
+
+var (
+	_ contract.Pipelined  = (*store)(nil)
+	_ contract.Limited    = (*store)(nil)
+	_ contract.TTLLimited = (*store)(nil)
+	_ checkup.Patient     = (*store)(nil)
+)
 
 // maxBatch is how many claims share a transaction. It may have 128 operations, and each claim
 // needs several.

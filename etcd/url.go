@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -38,7 +38,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpoints, err)
 	}
-	if checkup.IsReadOnly(ctx) {
+	if contract.IsReadOnly(ctx) {
 		return newStore(client, o), nil
 	}
 	st, err := startStore(ctx, client, o)

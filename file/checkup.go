@@ -8,6 +8,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
+var _ checkup.Patient = (*store)(nil)
+
 // Checkup implements [checkup.Patient].
 func (s *store) Checkup(context.Context) ([]checkup.Finding, error) {
 	dir, err := nearestDir(s.dir)

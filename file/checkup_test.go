@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestReadOnlyOpenCreatesNothing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "locks")
-	l, err := New(checkup.ReadOnly(t.Context()), Options{Dir: dir})
+	l, err := New(contract.WithReadOnly(t.Context()), Options{Dir: dir})
 	expect.OK(t, err)
 	for e, err := range lock.List(t.Context(), l, "") {
 		t.Errorf("List: %v, %v", e, err)

@@ -49,8 +49,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
 // Options has the settings of the store.
@@ -103,7 +103,7 @@ func newStore(ctx context.Context, o Options) (*store, error) {
 		return nil, err
 	}
 	dir = filepath.Clean(dir)
-	readOnly := checkup.IsReadOnly(ctx)
+	readOnly := contract.IsReadOnly(ctx)
 	if !readOnly {
 		if err := makeDir(dir); o.Dir == "" && errors.Is(err, fs.ErrPermission) {
 			return nil, noDefault(err) // the home of a service's user often does not exist

@@ -24,6 +24,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
@@ -285,7 +286,7 @@ func (c cluster) refusals(t *testing.T) {
 		})
 		wantError(t, err, lock.ErrRefused, "create role interlock")
 	}
-	s, err := lock.OpenBackend(checkup.ReadOnly(bounded(t)), c.url)
+	s, err := lock.OpenBackend(contract.WithReadOnly(bounded(t)), c.url)
 	must(t, err)
 	defer s.Close()
 	if all, err := s.(checkup.Patient).Checkup(bounded(t)); err != nil || !all[0].Grave || !strings.Contains(all[0].What, "cannot delete") {

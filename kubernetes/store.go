@@ -16,7 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -25,6 +25,8 @@ type store struct {
 	*lease.Store
 	leases *leases
 }
+
+var _ contract.Limited = (*store)(nil)
 
 // leases implements [lease.Backend] and its optional interfaces.
 type leases struct {
@@ -41,7 +43,7 @@ func newStore(ctx context.Context, c *conn, o Options) (driver.Store, error) {
 	case err != nil:
 	case !isNamespace(o.Namespace):
 		err = fmt.Errorf("%w: %.70q is not the name of a namespace", lock.ErrInvalid, o.Namespace)
-	case checkup.IsReadOnly(ctx):
+	case contract.IsReadOnly(ctx):
 		err = l.checkServer(ctx)
 	default:
 		err = l.checkRights(ctx)

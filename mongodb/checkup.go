@@ -9,6 +9,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
@@ -32,7 +33,7 @@ func (c *collection) open(ctx context.Context) error {
 	if bson.Unmarshal(reply, &c.server) != nil || c.server.WireVersion < oldestWireVersion {
 		return fmt.Errorf("%w: the server is older than MongoDB 4.4", lock.ErrUnsupported)
 	}
-	if checkup.IsReadOnly(ctx) {
+	if contract.IsReadOnly(ctx) {
 		return nil
 	}
 	if _, expires, err := c.checkIndexes(ctx); err != nil {

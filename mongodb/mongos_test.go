@@ -4,15 +4,15 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestMongos_DatabaseIsMissing_HasNoLocks_Extra(t *testing.T) {
 	t.Parallel()
 	url := testserver.NeedMongos(t)
-	ctx := checkup.ReadOnly(expect.Context(t))
+	ctx := contract.WithReadOnly(expect.Context(t))
 	s := storeAt(ctx, t, url)
 	if held, err := s.Inspect(ctx, "a"); len(held) > 0 || err != nil {
 		t.Errorf("Inspect gives %v, %v", held, err)

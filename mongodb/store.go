@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
@@ -31,6 +32,11 @@ type store struct {
 	collection  *collection
 	urlFindings []checkup.Finding
 }
+
+var (
+	_ contract.Pipelined = (*store)(nil)
+	_ contract.Limited   = (*store)(nil)
+)
 
 // Warnings implements [driver.Warner].
 func (s *store) Warnings() []string { return checkup.Warnings(s.urlFindings) }

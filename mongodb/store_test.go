@@ -23,6 +23,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/lease"
@@ -120,14 +121,14 @@ func TestStandalone_Extra(t *testing.T) {
 
 func findings(t *testing.T, url string) string {
 	t.Helper()
-	ctx := checkup.ReadOnly(expect.Context(t))
+	ctx := contract.WithReadOnly(expect.Context(t))
 	all, err := storeAt(ctx, t, url).Checkup(ctx)
 	expect.OK(t, err)
 	return fmt.Sprint(slices.DeleteFunc(all, func(f checkup.Finding) bool { return f.Unchecked }))
 }
 
 func (s *site) doctor(t *testing.T) {
-	ctx := checkup.ReadOnly(expect.Context(t))
+	ctx := contract.WithReadOnly(expect.Context(t))
 	if got := findings(t, s.app); got != "[]" {
 		t.Errorf("with the role of the manual: %s", got)
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
-	"github.com/interlock-go/lock/internal/storekit/idsonly"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -20,7 +20,7 @@ var _ driver.Inspector = (*Store)(nil)
 // id of one, and the client's address if the user may see it. Only a leader has a label. Of
 // the waiters, the server knows the one that has reserved the next turn.
 func (s *Store) Inspect(ctx context.Context, name string) (entries []driver.Entry, err error) {
-	if idsonly.Is(ctx) {
+	if contract.IsIDsOnly(ctx) {
 		entries, err = s.inspectIDs(ctx, name)
 		return entries, errclass.Doubt(s.dialer, classifyError(err))
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/label"
 )
 
@@ -46,9 +47,9 @@ func (s *session) publishLabel(name string, h *claimState) {
 	s.changeLabel("GET_LOCK(%s, 0)", name, h.label)
 }
 
-var _ label.Reporter = (*session)(nil)
+var _ contract.LabelReporter = (*session)(nil)
 
-// IsLabelMissing implements [label.Reporter].
+// IsLabelMissing implements [contract.LabelReporter].
 func (s *session) IsLabelMissing(c *driver.Claim) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

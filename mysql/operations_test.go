@@ -17,6 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
@@ -229,7 +230,7 @@ func inspects(t *testing.T, server *testserver.MariaDB) {
 func doctor(t *testing.T, server *testserver.MariaDB) {
 	want := func(user, what string, unchecked bool) {
 		t.Helper()
-		s, err := expect.Open(checkup.ReadOnly(t.Context()), "mysql://"+user+"@"+server.Addrs()[0])
+		s, err := expect.Open(contract.WithReadOnly(t.Context()), "mysql://"+user+"@"+server.Addrs()[0])
 		must(t, err)
 		defer s.Close()
 		patient, ok := s.(checkup.Patient)

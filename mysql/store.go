@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
@@ -42,7 +43,9 @@ type Store struct {
 // lockerStore gives a Locker the methods that Store does not export.
 type lockerStore struct{ *Store }
 
-// WasConnecting implements [warmup.Reporter].
+var _ contract.DialReporter = lockerStore{}
+
+// WasConnecting implements [contract.DialReporter].
 func (s lockerStore) WasConnecting(d time.Duration) bool { return s.dials.WasConnecting(d) }
 
 // Warnings implements [driver.Warner].
@@ -61,7 +64,7 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 	s.dialer = attachDialer(s.config, nil) // verifyLoop decides when a session ends
 	s.life, s.stop = context.WithCancel(context.Background())
 	err := s.withConn(ctx, func(c *conn) error {
-		if c.readOnly && checkup.IsReadOnly(ctx) {
+		if c.readOnly && contract.IsReadOnly(ctx) {
 			return nil // Checkup reports it
 		}
 		if ttl := warmup.TTL(ctx, minTTL, maxTTL); ttl > 0 {

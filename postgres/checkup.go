@@ -15,6 +15,8 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
+var _ checkup.Patient = (*store)(nil)
+
 // Checkup implements [checkup.Patient].
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	all := slices.Clone(st.urlFindings)

@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -69,7 +69,7 @@ func TestPgpool_LocksWouldReachStandby_AreRefused(t *testing.T) {
 	table, err := lock.Open(ctx, asTable(url))
 	must(t, err)
 	defer table.Close()
-	observer, err := lock.Open(checkup.ReadOnly(ctx), asTable(url))
+	observer, err := lock.Open(contract.WithReadOnly(ctx), asTable(url))
 	must(t, err)
 	defer observer.Close()
 	must(t, lock.Do(ctx, table, "n", func(ctx context.Context, _ *lock.Handle) error {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/label"
 )
 
@@ -142,9 +143,9 @@ func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimSt
 // needsLabel is for a claim that asks for one. s.mu is held.
 func (cs *claimState) needsLabel() bool { return cs.phase == claimHeld && !cs.published }
 
-var _ label.Reporter = (*claimState)(nil)
+var _ contract.LabelReporter = (*claimState)(nil)
 
-// IsLabelMissing implements [label.Reporter].
+// IsLabelMissing implements [contract.LabelReporter].
 func (cs *claimState) IsLabelMissing(c *driver.Claim) bool {
 	cs.s.mu.Lock()
 	defer cs.s.mu.Unlock()

@@ -9,11 +9,8 @@ import (
 
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/engine/batcher"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
-
-var _ batcher.MultiStep = (*store)(nil)
 
 func readerClaim(st *store, name string) *expect.Claim {
 	c := longClaim(st, name)

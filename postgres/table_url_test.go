@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -23,7 +23,7 @@ func lockOnce(t *testing.T, url string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	observer, err := lock.Open(checkup.ReadOnly(ctx), url)
+	observer, err := lock.Open(contract.WithReadOnly(ctx), url)
 	must(t, err)
 	err = lock.Do(ctx, l, "n", func(ctx context.Context, _ *lock.Handle) error {
 		holders, err := lock.Inspect(ctx, observer, "n")

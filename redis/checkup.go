@@ -9,9 +9,12 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
+
+var _ checkup.Patient = (*store)(nil)
 
 // Checkup implements [checkup.Patient].
 func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
@@ -50,7 +53,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 }
 
 func (s *store) checkRights(ctx context.Context) ([]checkup.Finding, error) {
-	switch mute, err := redisconn.CheckRights(checkup.ReadOnly(ctx), s.client, s.keyspace.Internal(), s.channels, s.counters != nil); {
+	switch mute, err := redisconn.CheckRights(contract.WithReadOnly(ctx), s.client, s.keyspace.Internal(), s.channels, s.counters != nil); {
 	case errors.Is(err, lock.ErrUnavailable):
 		return nil, err
 	case errors.Is(err, lock.ErrUnsupported):

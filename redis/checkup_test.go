@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestCheckupWithFewRights(t *testing.T) {
 	srv := startServer(t, "--appendonly", "yes", "--appendfsync", "always")
-	ctx, admin := checkup.ReadOnly(t.Context()), srv.admin()
+	ctx, admin := contract.WithReadOnly(t.Context()), srv.admin()
 	for _, c := range []struct {
 		rules             []any
 		unchecked, faults int
@@ -46,7 +47,7 @@ func TestCheckupWithFewRights(t *testing.T) {
 
 func TestCheckup_FarAboveMaxmemory_AdviceMendsIt(t *testing.T) {
 	srv := startServer(t)
-	ctx, admin := checkup.ReadOnly(t.Context()), srv.admin()
+	ctx, admin := contract.WithReadOnly(t.Context()), srv.admin()
 	must(t, admin.SetRange(ctx, "large", 8<<20, "x").Err())
 	must(t, admin.ConfigSet(ctx, "maxmemory", "2mb").Err())
 	s, err := expect.Open(ctx, "redis://"+srv.Addr())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -63,7 +64,7 @@ func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 		return fmt.Errorf("%w: %w: connect to its master %s:%s, or through Sentinels", driver.ErrUnavailable, checkup.ErrReplica,
 			redisconn.InfoField(info, "master_host"), redisconn.InfoField(info, "master_port"))
 	}
-	if checkup.IsReadOnly(ctx) {
+	if contract.IsReadOnly(ctx) {
 		return nil // Checkup reports missing rights
 	}
 	if hooked {

@@ -9,6 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -37,7 +38,11 @@ type store struct {
 	cancel          context.CancelFunc
 }
 
-var _ driver.Waiter = (*store)(nil)
+var (
+	_ driver.Waiter      = (*store)(nil)
+	_ contract.Sharded   = (*store)(nil)
+	_ contract.Pipelined = (*store)(nil)
+)
 
 // Traits implements [driver.Store].
 func (s *store) Traits() driver.Traits {

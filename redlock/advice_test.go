@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -17,7 +18,7 @@ func TestAdvice_QuarantineAndRestarts(t *testing.T) {
 	url := defaultURL(start(t, 3, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "everysec"}}).addrs())
 	wantFindings := func(want, unwanted string) {
 		t.Helper()
-		s, err := expect.Open(checkup.ReadOnly(t.Context()), url)
+		s, err := expect.Open(contract.WithReadOnly(t.Context()), url)
 		must(t, err)
 		found, err := s.(checkup.Patient).Checkup(t.Context())
 		must(t, errors.Join(err, s.Close()))

@@ -13,6 +13,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
+var _ checkup.Patient = (*store)(nil)
+
 // Checkup implements [checkup.Patient].
 func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	type result struct {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/strictopen"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -91,7 +91,7 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 
 // refusalDecides reports whether a strict Open fails whatever the other servers would answer.
 func (s *store) refusalDecides(ctx context.Context, refused int) bool {
-	return strictopen.Is(ctx) && len(s.nodes)-refused < s.quorum
+	return contract.IsStrictOpen(ctx) && len(s.nodes)-refused < s.quorum
 }
 
 // open checks that the server can run the scripts.

@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -230,7 +231,7 @@ func TestJumpedMajorityThatAnswersFirst(t *testing.T) {
 func TestFreshServersExplainThemselves(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
-	s, err := expect.Open(checkup.ReadOnly(t.Context()), defaultURL(ss.addrs()))
+	s, err := expect.Open(contract.WithReadOnly(t.Context()), defaultURL(ss.addrs()))
 	must(t, err)
 	defer s.Close()
 	found, err := s.(checkup.Patient).Checkup(t.Context())

@@ -46,11 +46,10 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
-	"github.com/interlock-go/lock/internal/storekit/storelog"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
@@ -178,14 +177,14 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	if err != nil {
 		return nil, err
 	}
-	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: checkup.IsReadOnly(ctx)}
+	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
 	s.keyspace, s.counter = keyspace, lockKeys{lock: keyspace.Internal() + counterKey}
 	s.life, s.stop = context.WithCancel(context.Background())
 	s.workers, s.sweepDeadline = workerpool.New(s.life, func(job func()) { job() }), &sharedDeadline{life: s.life, after: max(minorityWait, o.NodeTimeout/4)}
 	for i, c := range clients {
 		s.nodes, s.all = append(s.nodes, s.newNode(i, c)), append(s.all, i)
 	}
-	log := storelog.Choose(ctx, o.Logger)
+	log := contract.ChooseLogger(ctx, o.Logger)
 	if err := s.connect(ctx, log); err != nil {
 		s.Close() //nolint:errcheck // the reason is err
 		return nil, err

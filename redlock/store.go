@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
@@ -36,7 +37,10 @@ type store struct {
 	sweepDeadline *sharedDeadline // Contexts for a sweeper's first attempt
 }
 
-var _ driver.Waiter = (*store)(nil)
+var (
+	_ driver.Waiter      = (*store)(nil)
+	_ contract.Pipelined = (*store)(nil)
+)
 
 // Traits implements [driver.Store].
 func (s *store) Traits() driver.Traits {

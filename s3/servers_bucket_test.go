@@ -13,8 +13,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -100,7 +100,7 @@ func TestBucketSettings_MinIO_Extra(t *testing.T) {
 	})
 	t.Run("read-only user", func(t *testing.T) {
 		expect.OK(t, server.AddUser(expect.Context(t), "reader", "S3CR3T-reader", "s3:GetObject", "s3:ListBucket"))
-		l, err := lock.Open(checkup.ReadOnly(expect.Context(t)), "s3://reader:S3CR3T-reader@shop/locks?endpoint="+server.Endpoint())
+		l, err := lock.Open(contract.WithReadOnly(expect.Context(t)), "s3://reader:S3CR3T-reader@shop/locks?endpoint="+server.Endpoint())
 		expect.OK(t, err)
 		defer l.Close()
 		for e, err := range lock.List(expect.Context(t), l, "") {

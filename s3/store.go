@@ -19,7 +19,7 @@ import (
 	"github.com/aws/smithy-go/logging"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
@@ -34,6 +34,8 @@ type store struct {
 	identity string // of the server at Open
 	warnings []string
 }
+
+var _ contract.Limited = (*store)(nil)
 
 // Warnings implements [driver.Warner].
 func (s *store) Warnings() []string { return s.warnings }
@@ -81,7 +83,7 @@ func newBucket(client awss3.Options, o Options) *bucket {
 func newStore(ctx context.Context, b *bucket) (driver.Store, error) {
 	identity, err := b.checkServer(ctx)
 	s := &store{bucket: b, identity: identity}
-	if err == nil && !checkup.IsReadOnly(ctx) {
+	if err == nil && !contract.IsReadOnly(ctx) {
 		err = s.checkWrites(ctx)
 	}
 	if err != nil {

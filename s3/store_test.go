@@ -14,6 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -65,7 +66,7 @@ func TestOpen_ServerIgnoresConditions(t *testing.T) {
 
 func doctor(t *testing.T, url string) []checkup.Finding {
 	t.Helper()
-	s, err := lock.OpenBackend(checkup.ReadOnly(expect.Context(t)), url)
+	s, err := lock.OpenBackend(contract.WithReadOnly(expect.Context(t)), url)
 	expect.OK(t, err)
 	defer s.Close()
 	findings, err := s.(checkup.Patient).Checkup(expect.Context(t))
@@ -80,7 +81,7 @@ func says(findings []checkup.Finding, text string) bool {
 func TestOpen_ReadOnlyWritesNothing(t *testing.T) {
 	m := startMock(t)
 	m.failNext(-1, http.MethodPut, http.StatusForbidden, "AccessDenied")
-	l, err := lock.Open(checkup.ReadOnly(expect.Context(t)), m.url())
+	l, err := lock.Open(contract.WithReadOnly(expect.Context(t)), m.url())
 	expect.OK(t, err)
 	expect.OK(t, l.Close())
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/interlock-go/lock/internal/base/strictopen"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
@@ -55,7 +55,7 @@ func isDenied(err error) bool { return errors.Is(err, zk.ErrNoAuth) }
 // checkLogin refuses a wrong login. One that may only inspect gets a warning, unless the Open is strict.
 func (s *session) checkLogin(ctx context.Context) (warnings []string, _ error) {
 	prefix := s.st.o.Prefix
-	if strictopen.Is(ctx) {
+	if contract.IsStrictOpen(ctx) {
 		err := s.probeWrite(ctx, prefix)
 		if err != nil && !errors.Is(err, zk.ErrBadVersion) && !errors.Is(err, zk.ErrNoNode) {
 			return nil, zkclient.Classify(err, prefix)

@@ -9,6 +9,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -40,7 +41,7 @@ func TestOpenAndCheckup_Permissions(t *testing.T) {
 			_, err := root.Create("/"+name, nil, 0, slices.Concat(c.acl, zk.DigestACL(zk.PermAll, "admin", "secret")))
 			must(t, err)
 			o := Options{Tick: z.Tick, Prefix: "/" + name + c.below, User: "app", Password: "given"}
-			st, err := newStore(checkup.ReadOnly(ctx), z.Addrs(), o, nil)
+			st, err := newStore(contract.WithReadOnly(ctx), z.Addrs(), o, nil)
 			must(t, err)
 			all, err := st.Checkup(ctx)
 			must(t, errors.Join(err, st.Close()))

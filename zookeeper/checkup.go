@@ -25,6 +25,8 @@ func (r *report) unchecked(what, why, mend string) {
 	*r = append(*r, checkup.Unchecked(what, why, mend))
 }
 
+var _ checkup.Patient = (*store)(nil)
+
 // Checkup implements [checkup.Patient].
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	var r report

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -18,7 +19,7 @@ func TestCheckupOfAStockServer(t *testing.T) {
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Stock: true})
 	examine := func(denied int) {
 		t.Helper()
-		st, err := expect.Open(checkup.ReadOnly(t.Context()), "zookeeper://ops:secret@"+z.Addrs()[0])
+		st, err := expect.Open(contract.WithReadOnly(t.Context()), "zookeeper://ops:secret@"+z.Addrs()[0])
 		must(t, err)
 		all, err := st.(checkup.Patient).Checkup(t.Context())
 		if err != nil || len(all) != denied+2 || !all[0].Unchecked || all[denied+1].What != "there is only one server" ||
@@ -54,7 +55,7 @@ func TestCheckupFindsTwoEnsembles_Long(t *testing.T) {
 	o := testserver.ZooKeeperOptions{Members: 2, Tick: time.Second, Settings: []string{"localSessionsEnabled=true", "localSessionsUpgradingEnabled=true"}}
 	a, b := testserver.NeedZooKeeper(t, o), testserver.NeedZooKeeper(t, o)
 	for separate, addrs := range map[bool][]string{false: a.Addrs(), true: append(a.Addrs(), b.Addrs()...)} {
-		st, err := newStore(checkup.ReadOnly(t.Context()), addrs, options(a), nil)
+		st, err := newStore(contract.WithReadOnly(t.Context()), addrs, options(a), nil)
 		must(t, err)
 		all, err := st.Checkup(t.Context())
 		must(t, st.Close())

@@ -11,8 +11,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -210,7 +210,7 @@ func TestAcquire_PrefixCreatedAgain_SameEnsemble(t *testing.T) {
 func TestInspect_ReadOnly_CreatesNoPrefix(t *testing.T) {
 	t.Parallel()
 	z, o := sharedServer(t)
-	l, err := New(checkup.ReadOnly(t.Context()), append(z.Addrs(), proxyTo(t, z).Addr()), o)
+	l, err := New(contract.WithReadOnly(t.Context()), append(z.Addrs(), proxyTo(t, z).Addr()), o)
 	must(t, err)
 	defer l.Close()
 	_, err = lock.Inspect(t.Context(), l, "n")

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
@@ -25,7 +25,7 @@ func TestServerRequiresSASL(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrUnsupported that names SASL", authority, err)
 		}
 	}
-	if _, err := newStore(checkup.ReadOnly(t.Context()), z.Addrs(), options(z), nil); !errors.Is(err, zkclient.ErrAuthRequired) {
+	if _, err := newStore(contract.WithReadOnly(t.Context()), z.Addrs(), options(z), nil); !errors.Is(err, zkclient.ErrAuthRequired) {
 		t.Errorf("for doctor: got %v, want %v", err, zkclient.ErrAuthRequired)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/golden"
 )
 
@@ -89,7 +89,7 @@ func TestRecord_OneServer(t *testing.T) {
 				t.Errorf("%s has the ACL %v, %v; want %v", path, got, err, want)
 			}
 		}
-		wrong, err := newStore(checkup.ReadOnly(ctx), z.Addrs(), Options{Tick: z.Tick, Prefix: "/two", User: "app", Password: "wrong"}, nil)
+		wrong, err := newStore(contract.WithReadOnly(ctx), z.Addrs(), Options{Tick: z.Tick, Prefix: "/two", User: "app", Password: "wrong"}, nil)
 		must(t, err)
 		defer func() { must(t, wrong.Close()) }()
 		if _, err := wrong.ReadRecord(ctx, "job"); !errors.Is(err, lock.ErrRefused) {

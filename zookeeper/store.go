@@ -9,7 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
@@ -33,6 +33,12 @@ type store struct {
 	pools []*sessionPool
 }
 
+var (
+	_ contract.Lagging      = (*store)(nil)
+	_ contract.TTLLimited   = (*store)(nil)
+	_ contract.DialReporter = (*store)(nil)
+)
+
 // newStore returns a store on servers. If lookup is nil, it uses the system's resolver.
 func newStore(ctx context.Context, servers []string, o Options, lookup dialer.LookupFunc) (*store, error) {
 	if ctx == nil {
@@ -48,7 +54,7 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 	if err != nil {
 		return nil, err
 	}
-	st := &store{o: o, client: client, readOnly: checkup.IsReadOnly(ctx)}
+	st := &store{o: o, client: client, readOnly: contract.IsReadOnly(ctx)}
 	st.pool = st.addPool()
 	if err := st.discover(ctx); err != nil {
 		go st.Close() //nolint:errcheck // it returns none, but waits for the servers' last answers

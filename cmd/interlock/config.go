@@ -17,8 +17,8 @@ import (
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/textlist"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/engine/optional"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/configfile"
 )
 
@@ -159,7 +159,7 @@ func (s stores) checkSecondVariable() error {
 
 // checkEntry checks the entry's needs for a command that then uses its stores one by one.
 func (s stores) checkEntry(ctx context.Context) error {
-	l, err := s.connect(checkup.ReadOnly(ctx), noWarnings)
+	l, err := s.connect(contract.WithReadOnly(ctx), noWarnings)
 	if err == nil {
 		_ = l.Close() // it has no locks
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
-	"github.com/interlock-go/lock/internal/storekit/storelog"
 )
 
 const doctorLong = `Doctor checks a store's configuration and state, and prints each problem with its
@@ -215,7 +215,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	log := report.New(report.Options{Quiet: true}).Logger() // the findings have the notes
 	opts := append(lockerOptions(u), lock.Logger(log))
 	all = checkup.URL(e.url)
-	s, err := open.Open(storelog.With(checkup.ReadOnly(ctx), log), u)
+	s, err := open.Open(contract.WithLogger(contract.WithReadOnly(ctx), log), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
 		return append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}), nil
 	} else if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
@@ -72,7 +73,7 @@ func examineEntry(ctx context.Context, cmd *cobra.Command, s stores, jobs []stri
 		report.Text().Warn("needs", "the needs of "+s.entry.label()+" were not checked")
 		return code
 	}
-	l, err := pair.connect(checkup.ReadOnly(ctx), noWarnings)
+	l, err := pair.connect(contract.WithReadOnly(ctx), noWarnings)
 	if isMisuse(err) && code != 0 { // examineMove has reported it
 		return code
 	} else if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
@@ -84,7 +85,7 @@ func checkMove(ctx context.Context, first, second *examined, typed stores, jobs 
 
 // isUnsupported reports whether lock.Open refuses the server even without a second store.
 func (e *examined) isUnsupported(ctx context.Context) bool {
-	l, err := lock.Open(checkup.ReadOnly(ctx), e.url)
+	l, err := lock.Open(contract.WithReadOnly(ctx), e.url)
 	if err == nil {
 		_ = l.Close() // it has no locks
 	}
@@ -104,7 +105,7 @@ func refusalText(ctx context.Context, err error, both ...*examined) string {
 // checkPair opens both stores as a program would.
 func checkPair(ctx context.Context, first, second *examined) error {
 	s := stores{url: first.url, second: second.url}
-	l, err := s.connect(checkup.ReadOnly(ctx), noWarnings)
+	l, err := s.connect(contract.WithReadOnly(ctx), noWarnings)
 	if err != nil {
 		return err
 	}
@@ -199,7 +200,7 @@ func checkRecords(ctx context.Context, first, second *examined, typed stores, jo
 			return []moveFinding{moveProblem(e.label()+" keeps no job records", "jobs that run once per period fail once it is used alone",
 				"give the jobs a store that keeps records, such as postgres+table:// or mysql+table://")}, nil
 		}
-		if lockers[i], err = openStore(checkup.ReadOnly(ctx), e.url, noWarnings); err != nil {
+		if lockers[i], err = openStore(contract.WithReadOnly(ctx), e.url, noWarnings); err != nil {
 			return nil, err
 		}
 		defer lockers[i].Close()

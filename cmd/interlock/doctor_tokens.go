@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/config"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/engine/optional"
 	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
@@ -102,7 +103,7 @@ func recordNotes(both ...*examined) []moveFinding {
 
 // readRecords finds out whether the tokens have switched, and advances newBase to one that no move has used.
 func (m *moveTokens) readRecords(ctx context.Context, first, second *examined) error {
-	l, err := stores{url: first.url, second: second.url}.connect(checkup.ReadOnly(ctx), noWarnings)
+	l, err := stores{url: first.url, second: second.url}.connect(contract.WithReadOnly(ctx), noWarnings)
 	if err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func hasMoved(ctx context.Context, from, to *examined, base int64) (bool, error)
 	if !from.traits.Records {
 		url = to.url
 	}
-	l, err := stores{url: url}.connect(checkup.ReadOnly(ctx), noWarnings)
+	l, err := stores{url: url}.connect(contract.WithReadOnly(ctx), noWarnings)
 	if err != nil {
 		return false, err
 	}

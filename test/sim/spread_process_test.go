@@ -10,7 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/engine/batcher"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
 )
@@ -138,10 +138,10 @@ type processStore struct {
 
 func (p *process) wrap(store driver.Store) driver.Store {
 	s := processStore{store, store.(driver.Inspector), p}
-	if limited, ok := store.(batcher.Limited); ok {
+	if limited, ok := store.(contract.Limited); ok {
 		return struct {
 			processStore
-			batcher.Limited
+			contract.Limited
 		}{s, limited}
 	}
 	return s

@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -87,7 +88,7 @@ func (d *database) schema(t *testing.T) {
 
 func findings(t *testing.T, url string) string {
 	t.Helper()
-	s, err := lock.OpenBackend(checkup.ReadOnly(bounded(t)), url)
+	s, err := lock.OpenBackend(contract.WithReadOnly(bounded(t)), url)
 	must(t, err)
 	defer s.Close()
 	if own, ok := s.(storeWithDB); ok {
@@ -104,7 +105,7 @@ func (d *database) doctor(t *testing.T) {
 			t.Errorf("without a table: %s", got)
 		}
 	}
-	l, err := lock.Open(checkup.ReadOnly(bounded(t)), d.url)
+	l, err := lock.Open(contract.WithReadOnly(bounded(t)), d.url)
 	must(t, err)
 	defer l.Close()
 	if entries, err := lock.Inspect(bounded(t), l, "name"); err != nil || len(entries) > 0 {

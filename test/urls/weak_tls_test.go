@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/test/catalog"
@@ -59,7 +60,7 @@ func wantWarning(t *testing.T, url, want string) {
 	if strings.Contains(log.String(), "to accept any") {
 		t.Errorf("%s: the warning offers weaker TLS: %s", url, &log)
 	}
-	s, err := lock.OpenBackend(checkup.ReadOnly(ctx), url)
+	s, err := lock.OpenBackend(contract.WithReadOnly(ctx), url)
 	expect.OK(t, err)
 	found, err := s.(checkup.Patient).Checkup(ctx)
 	expect.OK(t, errors.Join(err, s.Close()))

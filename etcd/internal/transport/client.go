@@ -25,7 +25,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
@@ -51,10 +51,10 @@ type Client struct {
 }
 
 // Dial connects to the cluster of most endpoints. Of config it uses the endpoints, TLS and the
-// login. It writes the marker key under prefix, unless ctx is from [checkup.ReadOnly].
+// login. It writes the marker key under prefix, unless ctx is from [contract.WithReadOnly].
 func Dial(ctx context.Context, config clientv3.Config, prefix string) (*Client, error) {
 	connector := newConnector(config, prefix)
-	connector.readOnly = checkup.IsReadOnly(ctx)
+	connector.readOnly = contract.IsReadOnly(ctx)
 	client, err := connector.newClient()
 	if err != nil {
 		connector.close()

@@ -14,33 +14,20 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ctxvalues"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 // ErrStuck says that a call did not return although its time was over.
 var ErrStuck = fmt.Errorf("%w: client call did not return after its timeout", driver.ErrUnavailable)
 
-// Sharded is a store that spreads names over independent servers.
-type Sharded interface {
-	// ServerOf returns a key of the server that has the name, or "" if that is not known.
-	// It must not block. The claims of one call had the same key when they were queued.
-	ServerOf(name string) string
-}
-
-// MultiStep is a store that needs several round trips for some claims. A call lasts as long as its
-// slowest claim, so those get queues and limits of their own, as another server would.
-type MultiStep interface {
-	// IsMultiStep must not block.
-	IsMultiStep(c *driver.Claim) bool
-}
-
 // Batcher sends claims to one store. Its methods may be called from many goroutines at once.
 type Batcher struct {
-	common  *lane   // for names without a known server
-	sharded Sharded // nil if the store is not
+	common  *lane            // for names without a known server
+	sharded contract.Sharded // nil if the store is not
 	newLane func() *lane
 	lanes   sync.Map // *lane by the key of its server
 
-	multiStep     MultiStep // nil if the store is not
+	multiStep     contract.MultiStep // nil if the store is not
 	multiStepLane *lane
 }
 
@@ -73,8 +60,8 @@ type Limit struct {
 func New(life context.Context, store driver.Store, t driver.Traits, limit Limit, orphan func(owner any)) *Batcher {
 	b := &Batcher{newLane: func() *lane { return newLane(life, store, t, limit, orphan) }}
 	b.common = b.newLane()
-	b.sharded, _ = store.(Sharded)
-	if m, ok := store.(MultiStep); ok {
+	b.sharded, _ = store.(contract.Sharded)
+	if m, ok := store.(contract.MultiStep); ok {
 		b.multiStep, b.multiStepLane = m, b.newLane()
 	}
 	return b

@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/ctxvalues"
 	"github.com/interlock-go/lock/internal/base/rtt"
 	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 const (
@@ -77,7 +78,7 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 	if t.Prompt {
 		b.most = int64(limit.Calls)
 	}
-	if p, ok := store.(Pipelined); ok && !b.isLimited() {
+	if p, ok := store.(contract.Pipelined); ok && !b.isLimited() {
 		b.maxCalls = p.MaxCalls()
 	}
 	if limit.Calls == 1 {

@@ -5,13 +5,6 @@ import (
 	"time"
 )
 
-// Pipelined is a store whose calls overlap on their way to a server. A request that waits for
-// a call to end pays for two round trips, so a distant server gets more than Limit.Calls at a time.
-type Pipelined interface {
-	// MaxCalls returns how many calls to one server may be under way when the round trip is long.
-	MaxCalls() int
-}
-
 const (
 	// callSpacing is the part of the round trip for which a Pipelined store gets Limit.Calls calls.
 	callSpacing = 500 * time.Microsecond

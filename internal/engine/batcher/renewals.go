@@ -7,15 +7,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 )
-
-// Limited is a store that can work on only a few renewals at a time. Further calls would queue in
-// the store, where they time out half done, and look as if one of their names had blocked them.
-type Limited interface {
-	// RenewalLimit returns how many calls it can serve at a time, and how many exclusive locks it
-	// renews with one request.
-	RenewalLimit() (calls, locks int)
-}
 
 // slowRenewals is Limit.WithSlow for each call that a Limited store can serve.
 const slowRenewals = 16
@@ -24,7 +17,7 @@ const slowRenewals = 16
 // others makes only one call at a time. others must not be in use yet.
 func NewForRenewals(life context.Context, store driver.Store, t driver.Traits, others *Batcher) *Batcher {
 	limit := Limit{Calls: 256, WithSlow: 4096}
-	if s, ok := store.(Limited); ok {
+	if s, ok := store.(contract.Limited); ok {
 		limit.Calls, limit.exclusive = s.RenewalLimit()
 		limit.WithSlow = slowRenewals * limit.Calls
 	}

@@ -3,10 +3,11 @@
 package checkup
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"time"
+
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 // Finding is a fault of a store's servers that harms locks.
@@ -55,22 +56,8 @@ func IsNote(warning string) bool { return strings.Contains(": "+warning, ": "+no
 // outage, but doctor reports it as a finding.
 var ErrReplica = errors.New("server is a replica")
 
-type readOnlyKey struct{}
-
-// ReadOnly marks the context of an Open whose store will only be inspected or checked.
-// Such an Open writes nothing to the servers, and succeeds where they refuse writes.
-func ReadOnly(ctx context.Context) context.Context {
-	return context.WithValue(ctx, readOnlyKey{}, true)
-}
-
-// IsReadOnly reports whether ctx comes from [ReadOnly].
-func IsReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != nil }
-
-// Patient is a [driver.Store] whose servers can be checked. An error says what could not be
-// checked; the findings are from the rest.
-type Patient interface {
-	Checkup(ctx context.Context) ([]Finding, error)
-}
+// Patient is a store whose servers can be checked.
+type Patient = contract.Patient[Finding]
 
 // Slow returns a finding if a round trip is too long for locks with the given TTL.
 func Slow(trip, ttl time.Duration) []Finding {

@@ -24,13 +24,6 @@ const (
 	overhead = HeaderLen + termLen + crc32.Size
 )
 
-// Reporter is implemented by the Data of a claim on such a store, which has room for only so many labels.
-type Reporter interface {
-	// IsLabelMissing reports whether c is granted and asks for a label, but the store could not
-	// publish it. It makes no request.
-	IsLabelMissing(c *driver.Claim) bool
-}
-
 // Encode returns the label of a claim. key is the name of its lock at the server.
 func Encode(key string, c *driver.Claim) []byte {
 	term := uint64(max(ulid.Time(c.ID).UnixMilli(), 0))<<16 | uint64(uint16(crc32.ChecksumIEEE([]byte(c.ID))))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/rtt"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 var _ interface {
@@ -19,6 +20,7 @@ var _ interface {
 	driver.Recorder
 	driver.Detacher
 	driver.Watcher
+	contract.Limited
 } = (*Store)(nil)
 
 // Store implements [driver.Store] and its optional interfaces on a [Backend].

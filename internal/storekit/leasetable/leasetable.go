@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -45,6 +45,11 @@ type Store struct {
 	*lease.Store
 	table *table
 }
+
+var (
+	_ contract.Pipelined = (*Store)(nil)
+	_ contract.Limited   = (*Store)(nil)
+)
 
 // Open checks the server, and creates the table if it is missing. It owns source, and closes
 // it after an error.
@@ -83,7 +88,7 @@ func (t *table) open(ctx context.Context, name string) (err error) {
 	if err := t.checkServer(ctx); err != nil {
 		return err
 	}
-	if checkup.IsReadOnly(ctx) {
+	if contract.IsReadOnly(ctx) {
 		t.readOnlyIf = t.dialect.falseCondition() // a replica may be inspected
 		err := t.checkTable(ctx)
 		if t.missing = errors.Is(err, ErrNoTable); t.missing && !t.pool.MustExist {

@@ -14,7 +14,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 // InfoField returns a field of INFO's answer.
@@ -130,7 +130,7 @@ func CheckRights(ctx context.Context, client goredis.UniversalClient, prefix, ch
 	}
 	var r Request
 	for _, source := range []bool{true, false} { // tests EVAL, then EVALSHA
-		r = rightsScript.Run(3, lock, lock+queueSuffix, lock+waitersSuffix, counter, channels+"rights", checkup.IsReadOnly(ctx))
+		r = rightsScript.Run(3, lock, lock+queueSuffix, lock+waitersSuffix, counter, channels+"rights", contract.IsReadOnly(ctx))
 		if source {
 			r.UseSource()
 		}

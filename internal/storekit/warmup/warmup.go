@@ -11,44 +11,39 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/engine/settings"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/storekit/storelog"
 )
 
-type key struct{}
-
-// With marks the ctx that opens a store for a Locker with opts, also for [storelog.Choose]. It
+// With marks the ctx that opens a store for a Locker with opts, also for [contract.ChooseLogger]. It
 // leaves mistakes, such as a nil ctx, for the store and the Locker to report.
 func With[O settings.SetupOption](ctx context.Context, opts []O) context.Context {
 	var s settings.Locker
 	if ctx == nil || settings.Setup(&s, opts...) != nil {
 		return ctx
 	}
-	return context.WithValue(storelog.With(ctx, s.Log), key{}, s.Lock)
+	ctx = contract.WithLogger(ctx, s.Log)
+	return contract.WithLockerDefaults(ctx, contract.LockerDefaults{TTL: s.TTL, Grace: s.Grace})
 }
 
 // IsForLocker reports whether ctx comes from [With].
-func IsForLocker(ctx context.Context) bool { return ctx.Value(key{}) != nil }
+func IsForLocker(ctx context.Context) bool {
+	_, ok := contract.LockerDefaultsFrom(ctx)
+	return ok
+}
 
 // TTL returns the TTL of a claim with the Locker's defaults, on a store with these bounds. It
 // returns 0 if no such claim is expected.
 func TTL(ctx context.Context, minTTL, maxTTL time.Duration) time.Duration {
-	s, ok := ctx.Value(key{}).(settings.Lock)
+	s, ok := contract.LockerDefaultsFrom(ctx)
 	ttl := cmp.Or(s.TTL, min(max(settings.DefaultTTL, minTTL), maxTTL)) + s.Grace
-	if !ok || checkup.IsReadOnly(ctx) || ttl < minTTL || ttl > maxTTL {
+	if !ok || contract.IsReadOnly(ctx) || ttl < minTTL || ttl > maxTTL {
 		return 0
 	}
 	return ttl
 }
 
-// Reporter is the optional interface of such a store.
-type Reporter interface {
-	// WasConnecting reports whether it has been making a connection for locks within the last d.
-	WasConnecting(d time.Duration) bool
-}
-
-// Dials implements [Reporter]. The zero value is ready for concurrent use.
+// Dials implements [contract.DialReporter]. The zero value is ready for concurrent use.
 type Dials struct {
 	mu      sync.Mutex
 	active  int
@@ -70,7 +65,7 @@ func (ds *Dials) EndDial() {
 	ds.lastEnd = driver.Now()
 }
 
-// WasConnecting implements [Reporter].
+// WasConnecting implements [contract.DialReporter].
 func (ds *Dials) WasConnecting(d time.Duration) bool {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
@@ -24,7 +24,7 @@ func TestTTL(t *testing.T) {
 	check(with(lock.TTL(s)), "too short", 0)
 	check(with(lock.TTL(21*s)), "too long", 0)
 	check(with(nil), "an invalid option", 0)
-	check(checkup.ReadOnly(with()), "only to inspect", 0)
+	check(contract.WithReadOnly(with()), "only to inspect", 0)
 }
 
 func TestDials(t *testing.T) {

@@ -1,0 +1,78 @@
+// Package contract is the private part of the contract between the engine and our own stores. It
+// extends package driver with optional interfaces (this file) and Context values (context.go).
+//
+// The engine finds an interface by type assertion, so a renamed method would silently turn its
+// feature off. Each store therefore has a compile-time assertion for the interfaces that it implements.
+package contract
+
+import (
+	"context"
+	"time"
+
+	"github.com/interlock-go/lock/driver"
+)
+
+// Sharded is a store that spreads names over independent servers. Each server gets its own queues.
+type Sharded interface {
+	// ServerOf returns a key for the server that stores the name, or "" if that is not known.
+	// It must not block. The claims of one call had the same key when they were queued.
+	ServerOf(name string) string
+}
+
+// MultiStep is a store that needs several round trips for some claims. A call lasts as long as its
+// slowest claim, so these claims get their own queues and limits.
+type MultiStep interface {
+	// IsMultiStep must not block.
+	IsMultiStep(c *driver.Claim) bool
+}
+
+// Pipelined is a store whose calls overlap on their way to a server. A request that waits for a
+// call to return pays for two round trips, so a distant server gets more than Traits.Calls at a time.
+type Pipelined interface {
+	// MaxCalls returns how many calls to one server may be in flight when the round trip is long.
+	MaxCalls() int
+}
+
+// Limited is a store that can work on only a few renewals at a time. Further calls would queue in
+// the store, where they time out half done, and look as if one of their names had blocked them.
+type Limited interface {
+	// RenewalLimit returns how many calls the store can serve at a time, and how many exclusive
+	// locks it renews with one request.
+	RenewalLimit() (calls, locks int)
+}
+
+// Lagging is a store whose grants and renewals prove only a moment before their request was sent.
+// The engine asks it before renewing a grant whose proof is old.
+type Lagging interface {
+	// CanProveMore reports whether a renewal of the granted claim, if sent now, would have a
+	// noticeably later From. It must not block.
+	CanProveMore(c *driver.Claim) bool
+}
+
+// TTLLimited is a store that needs a session or lease for each TTL. A config file with more TTLs
+// than the store allows is refused.
+type TTLLimited interface {
+	// DistinctTTLs returns how many different TTLs can be in use at a time.
+	DistinctTTLs() int
+}
+
+// DialReporter is a store whose connections take many round trips to make. The engine names
+// connecting as the cause when a wait times out without an answer.
+type DialReporter interface {
+	// WasConnecting reports whether the store has been making a connection for locks within the last d.
+	WasConnecting(d time.Duration) bool
+}
+
+// LabelReporter is the Data of a claim on a store that can publish only a limited number of owners.
+type LabelReporter interface {
+	// IsLabelMissing reports whether c is granted and asks for a label, but the store could not
+	// publish it. It makes no request.
+	IsLabelMissing(c *driver.Claim) bool
+}
+
+// Patient is a store whose servers "interlock doctor" can check. Use it as checkup.Patient: the
+// type of a finding is part of package mysql's API, so it cannot move here.
+type Patient[Finding any] interface {
+	// Checkup returns the faults that it found. An error says what could not be checked.
+	Checkup(ctx context.Context) ([]Finding, error)
+}
