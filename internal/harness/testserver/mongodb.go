@@ -68,9 +68,6 @@ type MongoDB struct {
 	hasLogin bool // the administrator exists
 }
 
-// HasMongoDB reports whether [NeedMongoDB] would start a server.
-func HasMongoDB() bool { return os.Getenv("INTERLOCK_MONGOD") != "" }
-
 // NeedMongoDB starts MongoDB for a test, and ends it with it. Without one the test is skipped,
 // loudly. The first member of a replica set starts as its primary.
 func NeedMongoDB(t testing.TB, o MongoDBOptions) *MongoDB {

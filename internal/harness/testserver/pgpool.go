@@ -30,9 +30,6 @@ func NeedPgpool(t testing.TB, servers []*Postgres, settings ...string) *Pgpool {
 	return p
 }
 
-// URL is that of the database postgres behind Pgpool.
-func (p *Pgpool) URL() string { return postgresURL(p.port()) }
-
 func (p *Pgpool) checkAttached() error {
 	status, err := os.ReadFile(filepath.Join(p.dir, "pgpool_status"))
 	if strings.Contains(string(status), "down") {

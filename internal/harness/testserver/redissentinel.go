@@ -25,12 +25,8 @@ type RedisSentinels struct {
 	Sentinels []*Redis
 }
 
-// StartRedisSentinels starts them and returns when every Sentinel knows all the
+// startRedisSentinels starts them and returns when every Sentinel knows all the
 // others and all replicas. A failover needs the greater half of the Sentinels.
-func StartRedisSentinels(ctx context.Context, replicas, sentinels int) (*RedisSentinels, error) {
-	return startRedisSentinels(ctx, replicas, sentinels, RedisOptions{})
-}
-
 func startRedisSentinels(ctx context.Context, replicas, sentinels int, o RedisOptions) (_ *RedisSentinels, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -65,7 +61,7 @@ func startRedisSentinels(ctx context.Context, replicas, sentinels int, o RedisOp
 	return s, nil
 }
 
-// NeedRedisSentinels is StartRedisSentinels for a test, as NeedRedis is.
+// NeedRedisSentinels is startRedisSentinels for a test, as NeedRedis is.
 func NeedRedisSentinels(t testing.TB, replicas, sentinels int) *RedisSentinels {
 	t.Helper()
 	return NeedRedisSentinelsWith(t, replicas, sentinels, RedisOptions{})

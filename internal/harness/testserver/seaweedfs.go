@@ -17,9 +17,6 @@ import (
 	"github.com/interlock-go/lock/internal/harness/child"
 )
 
-// HasSeaweedFS reports whether [NeedSeaweedFS] would start a server.
-func HasSeaweedFS() bool { return os.Getenv("INTERLOCK_WEED") != "" }
-
 // NeedSeaweedFS starts a server for a test, and ends it with it. Without one the test is
 // skipped, loudly. Master, volume server, filer and S3 gateway are one process. Each start and
 // restart takes about 20 s.

@@ -66,19 +66,6 @@ func (e *evictionError) Error() string {
 
 func (e *evictionError) Is(target error) bool { return target == driver.ErrUnsupported }
 
-// RefuseEviction is for a client's OnConnect. It checks the eviction policy on each new
-// connection.
-func RefuseEviction(ctx context.Context, c *goredis.Conn) error {
-	info, err := c.Info(ctx, "memory").Result()
-	if err != nil {
-		if Answered(err) {
-			return nil // not permitted, or still loading
-		}
-		return err
-	}
-	return CheckEviction(info)
-}
-
 // rightsScript tries each command that the scripts use, on keys that do not exist, and
 // leaves nothing behind. It answers the first permanent error, or "" if there
 // is none. If only PUBLISH is missing it answers "-publish": waiters can ask by
