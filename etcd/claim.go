@@ -35,55 +35,59 @@ type claimPhase uint8
 
 const (
 	claimNew      claimPhase = iota // no key is known
-	claimJoining                    // no key is known, and it must get a place in the queue
-	claimQueued                     // it has a place
-	claimEligible                   // every claim before it, now and later, may have the lock beside it
-	claimHeld                       // it was granted or resumed
+	claimJoining                    // no key is known, and the claim must join the queue
+	claimQueued                     // the claim's key is in the queue
+	claimEligible                   // the claim fits beside all earlier claims, and always will
+	claimHeld                       // the claim was granted or resumed
 )
 
-// claimState is a claim's key in the queue of its name. The first claim may have the lock, and
-// so may each later one that fits beside all those before it. A claim has the lock once
-// its key is attached to the lock's lease. Until then the key is attached to a lease that
-// ends soon, so that a waiter that died blocks nobody for long.
+// claimState is a claim's key in the queue of its name. The first claim may hold the lock, and so
+// may each later claim that fits beside all earlier claims. A claim holds the lock once its key is
+// attached to the lock's lease. Until then the key is attached to a short lease, so that a dead
+// waiter does not block the queue for long.
 //
-// After a grant only a release changes it, apart from the atomic fields. Renewals and Detach
-// read its key, revision and record at the same time.
+// After a grant only a release changes the state, apart from the atomic fields. Renewals and
+// Detach read its key, revision and record concurrently.
 type claimState struct {
 	queue, key string // every key of the queue begins with queue
-	id         string // the claim's, if key has another
+	id         string // the claim's ID, if key is reused and so contains an earlier claim's
 	reuse      keyReuse
 	owner      string
 	others     int // see driver.Claim
 	ttl        time.Duration
 
-	lock      *lease               // for the held lock; nil if it was resumed
-	wait      *lease               // for the waiting key; nil if it never waited
-	keptAlive bool                 // both leases are kept alive for it, from beginWait to endWait
-	keepAlive *transport.KeepAlive // the last one of the lock's lease before the last request was sent
+	lock      *lease               // for the held lock; nil if the claim was resumed
+	wait      *lease               // for the waiting key; nil if the claim never waited
+	keptAlive bool                 // both leases are kept alive, from beginWait to endWait
+	keepAlive *transport.KeepAlive // the lock lease's latest when the last request was built
 	left      sync.Once
 
-	phase claimPhase
-	rev   int64 // the key's create revision, which is the token; 0 in claimNew and claimJoining
-	got   int64 // the revision at which the key was attached to the lock's lease; 0 before that
-	slot  int   // its slot number, if the lock has slots
+	phase     claimPhase
+	rev       int64 // the key's create revision, which is the fencing token; 0 in claimNew and claimJoining
+	attachRev int64 // the revision at which the key was attached to the lock's lease; 0 before that
+	slot      int   // the slot number, if the lock is a semaphore
 
 	readLimit int64            // endKeys or allKeys
-	ahead     string           // the key just before it; for shared locks and slots see fits
+	ahead     string           // the preceding key; for shared locks and slots see fits
 	seen      int64            // the revision at which ahead was read
 	watch     *transport.Watch // on ahead
 
 	late        []*transport.Request // requests that may still be carried out and create the key
-	unread      bool                 // such a request may have been carried out, and nobody read its answer
-	lateAtGrant bool                 // late was not empty at the grant; Detach cannot read late beside a release
+	unread      bool                 // such a request may have been carried out, but its answer was not read
+	lateAtGrant bool                 // late was not empty at the grant; Detach cannot read late during a release
 
-	detached atomic.Bool  // Detach has begun, or it was resumed: see detach.go
-	ownLease atomic.Int64 // the lease of its own that the key had last; 0 if none
+	detached atomic.Bool  // Detach has begun, or the claim was resumed: see detach.go
+	ownLease atomic.Int64 // the detached key's most recent lease; 0 if none
 }
 
 func (st *store) newClaimState(c *driver.Claim, l *lease) *claimState {
 	queue := st.queueOf(c.Name)
 	keyID, reuse := st.keys.get(queue, c.ID)
-	cs := &claimState{queue: queue, key: queue + keyID, reuse: reuse, owner: c.Owner, others: c.Others, readLimit: endKeys, ttl: c.TTL, lock: l}
+	cs := &claimState{
+		queue: queue, key: queue + keyID, reuse: reuse,
+		owner: c.Owner, others: c.Others, ttl: c.TTL,
+		lock: l, readLimit: endKeys,
+	}
 	if c.Others > 0 {
 		cs.readLimit = allKeys
 	}
@@ -93,11 +97,14 @@ func (st *store) newClaimState(c *driver.Claim, l *lease) *claimState {
 	return cs
 }
 
-// hasInFlight reports whether a request that creates the key may still be carried out.
+// hasInFlight reports whether a request that creates the key may still be carried out. It moves
+// the outcome of finished requests from cs.late to cs.unread, so call it before reading cs.unread.
 func (cs *claimState) hasInFlight() bool {
 	cs.late = slices.DeleteFunc(cs.late, func(req *transport.Request) bool {
 		done := !req.InFlight()
-		cs.unread = cs.unread || done && req.Unread()
+		if done && req.Unread() {
+			cs.unread = true
+		}
 		return done
 	})
 	return len(cs.late) > 0
@@ -106,9 +113,13 @@ func (cs *claimState) hasInFlight() bool {
 // mayExist reports whether the claim's key may exist now or later.
 func (cs *claimState) mayExist() bool { return cs.hasInFlight() || cs.rev != 0 || cs.unread }
 
-// isExpired reports whether a lease that the claim's key needs has ended.
+// isExpired reports whether a lease that the claim's key needs has expired.
 func (cs *claimState) isExpired() bool {
-	return cs.lock.isExpired() || cs.got == 0 && cs.wait != nil && cs.wait.isExpired()
+	if cs.lock.isExpired() {
+		return true
+	}
+	needsWaitLease := cs.attachRev == 0 && cs.wait != nil
+	return needsWaitLease && cs.wait.isExpired()
 }
 
 // leave removes the claim from its leases, once nothing of it is at the servers.
@@ -149,24 +160,28 @@ func (cs *claimState) holds(kv *mvccpb.KeyValue) bool {
 	return string(kv.Value) == cs.record(clientv3.LeaseID(kv.Lease)).String()
 }
 
-// put creates the key, or attaches it to another lease.
+// put returns the operation that writes the claim's key under l. A waiting key's value names the
+// lock's lease all the same, and contains no slot number.
 func (cs *claimState) put(l *lease) clientv3.Op {
 	r := cs.record(l.id)
 	if l == cs.wait {
-		r.lease, r.mark = cs.lock.id, ""
+		r.lease = cs.lock.id
+		r.mark = ""
 	}
 	return clientv3.OpPut(cs.key, r.String(), clientv3.WithLease(l.id))
 }
 
-// handleError handles a request that was refused or had no answer.
+// handleError answers a claim whose request was refused or unanswered. The answer is Unknown,
+// except that a Take is Gone if its key cannot exist. ErrNoSpace does not prove that: the servers
+// may report it after they have carried out the request.
 func (cs *claimState) handleError(c *driver.Claim, err error) {
 	c.Answer = driver.Answer{Err: err}
 	switch {
-	case c.Op == driver.Free: // what is left at the servers ends with the lease
+	case c.Op == driver.Free: // a key that is left behind expires with its lease
 		for _, l := range cs.leases() {
 			l.pool.Retire(l)
 		}
-	case !cs.mayExist() && !errors.Is(err, rpctypes.ErrNoSpace): // the servers may report that after they carried out the request
+	case !cs.mayExist() && !errors.Is(err, rpctypes.ErrNoSpace):
 		c.State = driver.Gone
 	}
 }
@@ -177,7 +192,9 @@ func (st *store) forget(claims []*driver.Claim) {
 		if c.Op == driver.Free || c.State == driver.Gone {
 			st.client.Pin.Release(c.Data)
 		}
-		if cs, ok := c.Data.(*claimState); ok && (c.State == driver.Gone || c.State == driver.Held && c.Op == driver.Take) {
+		denied := c.Op == driver.Take && c.State == driver.Held
+		finished := c.State == driver.Gone || denied
+		if cs, ok := c.Data.(*claimState); ok && finished {
 			if cs.reuse == keyReusable {
 				cs.reuse = keyRecycled
 				st.keys.put(cs.queue, strings.Clone(cs.key[len(cs.queue):]))
