@@ -17,15 +17,15 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 )
 
-// lease is a lease at the servers. Locks share it, or waiting keys do.
+// lease is an etcd lease. It is shared either by held locks or by waiting keys.
 type lease struct {
 	sessionpool.Entry
-	pool    *leases // nil if it is in none
+	pool    *leases // nil if the lease is not in a pool
 	id      clientv3.LeaseID
 	ttl     time.Duration
 	waiting atomic.Int32 // how many waiters need it kept alive
 
-	over context.Context // ends when the lease can no longer be trusted
+	over context.Context // canceled when the lease can no longer be trusted
 	end  context.CancelFunc
 
 	renewing chan struct{}     // a semaphore: one keep-alive at a time
@@ -33,7 +33,7 @@ type lease struct {
 
 	term        uint64                // the last raft term seen before it was granted
 	outdated    atomic.Bool           // a later term was seen: see renew.go
-	replacement atomic.Pointer[lease] // where its locks move then
+	replacement atomic.Pointer[lease] // the lease to which its locks move once it is outdated
 	replacing   chan struct{}         // a semaphore: one replacement at a time
 
 	mu        sync.Mutex
@@ -42,7 +42,7 @@ type lease struct {
 	epoch     int64                // the revision of its epoch key; 0 if there is none
 }
 
-// leases has one lease for each TTL in use.
+// leases contains one lease for each TTL in use.
 type leases = sessionpool.Pool[*lease]
 
 // slack allows for inexact timers at the servers.
@@ -57,9 +57,9 @@ func (l *lease) since() driver.Instant {
 
 func (l *lease) age() time.Duration { return driver.Now().Sub(l.since()) }
 
-// renewed records keep-alive b as a renewal, and reports whether it counts. term is the
-// raft term of a later answer. If b's answer had another term, it may have come from a
-// deposed leader.
+// renewed records keep-alive b as a renewal if it counts, and reports whether it does. term is the
+// raft term of a later answer. A keep-alive counts only if it was answered in that same term:
+// otherwise its answer may have come from a deposed leader.
 func (l *lease) renewed(b *transport.KeepAlive, term uint64) bool {
 	l.observeTerm(term)
 	l.mu.Lock()
@@ -73,6 +73,7 @@ func (l *lease) renewed(b *transport.KeepAlive, term uint64) bool {
 	return true
 }
 
+// observeTerm marks the lease as outdated if term is later than the raft term of its grant.
 func (l *lease) observeTerm(term uint64) {
 	if term > l.term {
 		l.outdated.Store(true)
@@ -85,10 +86,11 @@ func (l *lease) lastKeepAlive() *transport.KeepAlive {
 	return l.keepAlive
 }
 
-// isExpired reports whether the lease can no longer be trusted. That never changes back, even
-// if the servers still have the lease.
+// isExpired reports whether the lease can no longer be trusted. Trust lasts for the TTL from the
+// last confirmed renewal, less a margin. It never returns, even if the servers still keep the lease.
 func (l *lease) isExpired() bool {
-	if l.age() >= l.ttl-clock.Drift(l.ttl)-slack {
+	trust := l.ttl - clock.Drift(l.ttl) - slack
+	if l.age() >= trust {
 		l.end()
 	}
 	return l.over.Err() != nil
@@ -101,9 +103,10 @@ func (st *store) pool(limit int) *leases {
 	return p
 }
 
-// newLease grants the lease for a TTL.
+// newLease grants a lease for the pool p. A lease for locks must have exactly the requested TTL.
 func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*lease, error) {
-	if p == st.lockLeases {
+	forLocks := p == st.lockLeases
+	if forLocks {
 		if err := st.client.EnsureMarker(ctx); err != nil {
 			return nil, err
 		}
@@ -112,15 +115,17 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 	if err != nil {
 		return nil, err
 	}
-	if p == st.lockLeases && l.ttl != ttl {
+	if forLocks && l.ttl != ttl {
 		st.revoke(l)
-		return nil, fmt.Errorf("%w: TTL %v is below the cluster's minimum of %v: use %v or more", driver.ErrUnsupported, ttl, l.ttl, l.ttl)
+		return nil, fmt.Errorf("%w: TTL %v is below the cluster's minimum of %v: use %v or more",
+			driver.ErrUnsupported, ttl, l.ttl, l.ttl)
 	}
-	// A late copy of the request can grant the lease again after it has ended, but without
-	// its epoch key. So the lease needs an epoch key from the start: other late requests then fail.
+	// A late copy of the request can grant the lease again after its expiry or revocation, but
+	// without its epoch key. So write an epoch key now: late transactions then fail on that lease.
 	if l.made.InFlight() {
 		err := st.bumpEpoch(ctx, l)
-		if err != nil && (p == st.lockLeases || !errors.Is(err, rpctypes.ErrPermissionDenied)) { // Open needs no write access
+		tolerated := !forLocks && errors.Is(err, rpctypes.ErrPermissionDenied) // Open needs no write access
+		if err != nil && !tolerated {
 			st.revoke(l)
 			return nil, transport.ClassifyError(err)
 		}
@@ -130,18 +135,20 @@ func (st *store) newLease(ctx context.Context, p *leases, ttl time.Duration) (*l
 	return l, nil
 }
 
-// grant requests a lease. If a user's client may have got it from another cluster with the same
-// ID, a write under the lease finds that out.
+// grant requests a lease from the pinned cluster. A user's client may reach a different cluster
+// with the same ID. If that is suspected, grant verifies the lease with a write under it.
 func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	for attempt := range 10 {
 		l, err := st.grantOnce(ctx, ttl)
 		if err != nil || !st.client.InDoubt() {
 			return l, err
 		}
-		if err = st.bumpEpoch(ctx, l); err == nil || transport.IsPermanent(err) { // New needs no write access
+		err = st.bumpEpoch(ctx, l)
+		if err == nil || transport.IsPermanent(err) { // New needs no write access
 			return l, nil
 		}
-		if l.end(); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		l.end()
+		if !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return nil, transport.ClassifyError(err)
 		}
 		if attempt%2 == 1 { // shifts the round robin, which could give each grant to the same server
@@ -151,14 +158,21 @@ func (st *store) grant(ctx context.Context, ttl time.Duration) (*lease, error) {
 	return nil, errUnsettled
 }
 
+// grantOnce requests a lease. Its age and its raft term date from before the request is sent.
 func (st *store) grantOnce(ctx context.Context, ttl time.Duration) (*lease, error) {
-	l := &lease{renewedAt: driver.Now(), term: st.client.Term(), renewing: make(chan struct{}, 1), replacing: make(chan struct{}, 1)}
+	l := &lease{
+		renewedAt: driver.Now(),
+		term:      st.client.Term(),
+		renewing:  make(chan struct{}, 1),
+		replacing: make(chan struct{}, 1),
+	}
 	res, err := st.client.Grant(ctx, &l.made, ttl)
 	if err != nil {
 		return nil, err
 	}
 	l.term = min(l.term, res.Header.RaftTerm) // a restored cluster counts its terms anew
-	l.id, l.ttl = clientv3.LeaseID(res.ID), time.Duration(res.TTL)*time.Second
+	l.id = clientv3.LeaseID(res.ID)
+	l.ttl = time.Duration(res.TTL) * time.Second
 	l.over, l.end = context.WithCancel(st.life)
 	return l, nil
 }
@@ -173,11 +187,13 @@ const maxLeaseKeys = 256
 // but replaced.
 func (st *store) usable(ctx context.Context, l *lease, idle bool) (bool, error) {
 	fresh := l.ttl / 10
-	if l.pool == st.waitLeases { // nobody relies on how long these last
+	if l.pool == st.waitLeases { // no holder relies on how long a wait lease lasts
 		fresh = l.ttl / 2
 	}
 	switch {
-	case l.isExpired(), l.pool.Live(l) > maxLeaseKeys, l.pool == st.lockLeases && l.outdated.Load():
+	case l.isExpired(), l.pool.Live(l) > maxLeaseKeys:
+		return false, nil
+	case l.pool == st.lockLeases && l.outdated.Load():
 		return false, nil
 	case l.age() <= fresh:
 		return true, nil
@@ -204,8 +220,8 @@ func (st *store) usable(ctx context.Context, l *lease, idle bool) (bool, error) 
 	}
 }
 
-// revoke ends a lease, in the background. If that fails the lease expires, since nobody
-// keeps it alive.
+// revoke revokes a lease and its replacement in the background. If that fails the lease expires,
+// since it is no longer kept alive.
 func (st *store) revoke(l *lease) {
 	if r := l.replacement.Load(); r != nil {
 		st.revoke(r)
@@ -223,7 +239,7 @@ func (st *store) revokeID(id clientv3.LeaseID) {
 	st.ending.Go(func() { st.client.Revoke(st.life, id) })
 }
 
-// lose marks the lease as ended, so that no new claim uses it.
+// lose marks the lease as expired, so that no new claim uses it.
 func (l *lease) lose() {
 	l.end()
 	if l.pool != nil {

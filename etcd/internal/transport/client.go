@@ -32,7 +32,7 @@ import (
 
 // Client sends requests to the pinned cluster. It is safe for concurrent use.
 type Client struct {
-	Pin         *clusterpin.Pin // of connector or guard; the caller tells it of held locks
+	Pin         *clusterpin.Pin // belongs to connector or guard; the caller registers held locks with it
 	client      *clientv3.Client
 	leaseClient pb.LeaseClient // for calls that client does not offer; nil for an in-process client
 	connector   *connector     // nil for a user's client
@@ -45,13 +45,14 @@ type Client struct {
 	keepAlives keepAliveSender
 	watches    watches
 
-	life context.Context // ends with Close
+	life context.Context // canceled by Close
 	end  context.CancelFunc
 	bg   taskgroup.Group
 }
 
-// Dial connects to the cluster of most endpoints. Of config it uses the endpoints, TLS and the
-// login. It writes the marker key under prefix, unless ctx is from [contract.WithReadOnly].
+// Dial connects to the cluster to which most endpoints belong. It uses only the endpoints, the TLS
+// settings and the login from config. It writes the marker key under prefix, unless ctx is from
+// [contract.WithReadOnly].
 func Dial(ctx context.Context, config clientv3.Config, prefix string) (*Client, error) {
 	connector := newConnector(config, prefix)
 	connector.readOnly = contract.IsReadOnly(ctx)
@@ -61,7 +62,9 @@ func Dial(ctx context.Context, config clientv3.Config, prefix string) (*Client, 
 		return nil, ClassifyError(err)
 	}
 	c := newClient(client, prefix)
-	c.connector, c.Pin, connector.repin = connector, &connector.pin, c.Repin
+	c.connector = connector
+	c.Pin = &connector.pin
+	connector.repin = c.Repin
 	if err := connector.open(ctx); err != nil {
 		_ = c.Close()
 		return nil, ClassifyError(err)
@@ -115,10 +118,11 @@ type Txn struct {
 	Then, Else []clientv3.Op
 }
 
-// Commit carries out a transaction, and counts its copies in req.
+// Commit carries out a transaction in the pinned cluster, and records the raft term of the answer.
+// It may send several copies of the transaction, and counts them in req.
 func (c *Client) Commit(ctx context.Context, req *Request, t Txn) (*clientv3.TxnResponse, error) {
 	res, err := hedge(ctx, c, req, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		return c.commitOnce(clientv3.WithRequireLeader(ctx), t) // a member that is cut off then says so at once
+		return c.commitOnce(clientv3.WithRequireLeader(ctx), t) // a member without a leader then fails at once
 	})
 	if err != nil {
 		return nil, err
