@@ -44,7 +44,7 @@ const (
 	closeTimeout = 400 * time.Millisecond
 )
 
-// Config has the settings of a [Client].
+// Config contains the settings of a [Client].
 type Config struct {
 	Prefix         string            // the node that identifies the ensemble
 	Tick           time.Duration     // the servers' tickTime, or more
@@ -53,8 +53,8 @@ type Config struct {
 	Lookup         dialer.LookupFunc // nil for the system's resolver
 }
 
-// Client has what the sessions with one ensemble share. Once [Client.Join] has returned, it is safe
-// for concurrent use.
+// Client contains the state that all sessions with one ensemble share. Once [Client.Join] has
+// returned, it is safe for concurrent use.
 type Client struct {
 	config            Config
 	servers           []string     // host:port, as configured, in random order
@@ -69,7 +69,7 @@ type Client struct {
 	cancel            context.CancelFunc
 
 	mu             sync.Mutex
-	pendingSession *Session // a session under way, whose caller gave up
+	pendingSession *Session // a session whose caller gave up while it was connecting
 }
 
 // New returns a Client for the servers, "host:port" each. It does not connect.
@@ -88,16 +88,17 @@ func New(servers []string, config Config) (*Client, error) {
 	return c, nil
 }
 
-// Connect creates a session with that timeout, or the nearest that the servers allow.
-// A server has minReplyTimeout to answer, or more if it is far away, before another is
-// asked. If ctx ends first, the session is kept for the next caller. Otherwise callers
-// with short deadlines would never get one from distant servers.
+// Connect creates a session with the given timeout, or the nearest that the servers allow. A server
+// gets minReplyTimeout to answer, or more if it is far away, before the next server is asked. If
+// ctx is done first, the session is kept for the next caller. Without that, callers with short
+// deadlines would never get a session from distant servers.
 func (c *Client) Connect(ctx context.Context, timeout, minReplyTimeout time.Duration) (*Session, error) {
 	c.mu.Lock()
 	s := c.pendingSession
 	if s != nil && !s.isNew() {
 		s.End()
-		s, c.pendingSession = nil, nil
+		s = nil
+		c.pendingSession = nil
 	}
 	if s != nil && s.requested == timeout {
 		c.pendingSession = nil
@@ -107,17 +108,18 @@ func (c *Client) Connect(ctx context.Context, timeout, minReplyTimeout time.Dura
 	c.mu.Unlock()
 	waiting, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	// A very short session may expire at once, but it has told its timeout.
+	// A very short session may expire at once, but its handshake has reported the granted timeout.
 	if _, err := s.awaitConn(waiting, failFast); err != nil && !errors.Is(s.Err(), zk.ErrSessionExpired) {
 		if waiting.Err() == nil {
 			s.End()
 			return nil, Classify(err, c.config.Prefix)
 		}
 		c.mu.Lock()
-		s, c.pendingSession = c.pendingSession, s
+		replaced := c.pendingSession
+		c.pendingSession = s
 		c.mu.Unlock()
-		if s != nil {
-			s.End()
+		if replaced != nil {
+			replaced.End()
 		}
 		return nil, fmt.Errorf("%w: create session: %w", driver.ErrUnavailable, err)
 	}

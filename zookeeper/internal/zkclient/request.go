@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock/zookeeper/internal/wire"
 )
 
-// request is one call of the library.
+// request is one call of go-zookeeper.
 type request[T any] func(*zk.Conn) (T, error)
 
 // Pending is a request that was sent. Further requests can share its round trip.
@@ -44,14 +44,15 @@ func (r request[T]) send(sc *serverConn, w *Watcher) *Pending[T] {
 	return p
 }
 
-// Await waits for the answer. If it fails without one (see [Answered]), the request may
-// still be carried out.
+// Await waits for the answer, and records it for [Session.ConfirmedAt]. Only a successful write
+// counts as accepted by a quorum. If the error is not [Answered], the request may still be carried out.
 func (p *Pending[T]) Await(ctx context.Context) (none T, _ error) {
 	err := p.wait(ctx)
 	if !Answered(err) {
 		return none, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
 	}
-	quorum := err == nil && (p.op == wire.OpMulti || p.op == wire.OpDelete || p.op == wire.OpCreate2)
+	isWrite := p.op == wire.OpMulti || p.op == wire.OpDelete || p.op == wire.OpCreate2
+	quorum := err == nil && isWrite
 	p.sc.session.recordReply(p.at, p.sc, quorum)
 	return p.value, err
 }
@@ -96,7 +97,7 @@ func (s *Session) OnOneConn(ctx context.Context, do func() error) error {
 	if err := do(); err != nil {
 		return err
 	}
-	if now, _ := s.currentConn(); now != sc {
+	if current, _ := s.currentConn(); current != sc {
 		return fmt.Errorf("%w: %w", driver.ErrUnavailable, ErrBroken)
 	}
 	return nil

@@ -24,21 +24,23 @@ func (s *Session) ConfirmableAt() driver.Instant {
 	now := driver.Now()
 	t.answered(now, now, true)
 	if s.conn != nil {
-		t.greeted(s.conn.since)
+		t.advanceTo(s.conn.since)
 	}
 	return t.from
 }
 
-// recordReply records an answer. quorum is set if a quorum of the servers had to agree on it.
+// recordReply records the answer to a request, unless a later connection has answered already.
+// quorum is set if a quorum of the servers accepted the request. Only such an answer advances trust.
 func (s *Session) recordReply(sent driver.Instant, sc *serverConn, quorum bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.trust.useConn(sc.since) {
+	latest := s.trust.useConn(sc.since)
+	if !latest {
 		return
 	}
 	s.trust.answered(sent, driver.Now(), quorum)
 	if quorum {
-		s.trust.greeted(sc.since)
+		s.trust.advanceTo(sc.since) // the write proves the handshake of its connection
 	}
 }
 
@@ -48,52 +50,66 @@ func (s *Session) recordReply(sent driver.Instant, sc *serverConn, quorum bool) 
 // also proves the handshake of its own connection, for which the server had to ask the
 // leader.
 type trust struct {
-	from  driver.Instant
-	conn  driver.Instant // when the connection of heard began
+	from  driver.Instant // when the last proven request or handshake began
+	conn  driver.Instant // when the connection began that carried the requests in heard
 	lag   time.Duration  // two ticks
-	heard []heard        // requests that are not old enough yet, in the order in which they were sent
+	heard []heard        // answered requests that are not proven yet, in the order of sending
 }
 
 // heard is an answered request.
 type heard struct{ sent, answered driver.Instant }
 
-// useConn reports whether answers count on the connection that began at since: only the latest does.
-// The server of an earlier one may be cut off, and still answer reads during the next handshake.
+// useConn reports whether the connection that began at since is the latest. A new connection
+// discards the unproven requests. Answers on an earlier connection do not count: its server may be
+// cut off from the leader, and still answer reads during the next handshake.
 func (t *trust) useConn(since driver.Instant) bool {
 	if t.conn.IsZero() || since.Sub(t.conn) > 0 {
-		t.conn, t.heard = since, nil
+		t.conn = since
+		t.heard = nil
 	}
 	return since == t.conn
 }
 
-// greeted records a transaction on a connection that began at since.
-func (t *trust) greeted(since driver.Instant) {
-	if since.Sub(t.from) > 0 {
-		t.from = since
+// advanceTo records that the session was renewed at or after proven. t.from never moves back.
+func (t *trust) advanceTo(proven driver.Instant) {
+	if proven.Sub(t.from) > 0 {
+		t.from = proven
 	}
 }
 
-// answered records that a request was answered now, and whether a quorum had to
-// agree.
+// answered records that a request was answered now. If a quorum accepted the request, it proves
+// earlier requests. In either case it needs a later write as its own proof.
 func (t *trust) answered(sent, now driver.Instant, quorum bool) {
 	if quorum {
-		old := 0
-		for i, h := range t.heard {
-			// Check the answer's time too: after a stall, requests that were sent at
-			// different times reach the server together.
-			if h.sent.Add(t.lag).Reached(sent) && h.answered.Add(t.lag/2).Reached(sent) {
-				old = i + 1
-			}
-		}
-		if old > 0 {
-			t.greeted(t.heard[old-1].sent)
-			t.heard = append(t.heard[:0], t.heard[old:]...)
+		t.proveEarlier(sent)
+	}
+	t.remember(sent, now)
+}
+
+// proveEarlier advances trust to the last request that a quorum write proves. Such a request was
+// sent at least two ticks, and answered at least one tick, before the write was sent. The answer's
+// time matters because, after a stall, requests from different times reach the server together.
+func (t *trust) proveEarlier(writeSent driver.Instant) {
+	proven := 0
+	for i, h := range t.heard {
+		if h.sent.Add(t.lag).Reached(writeSent) && h.answered.Add(t.lag/2).Reached(writeSent) {
+			proven = i + 1
 		}
 	}
+	if proven > 0 {
+		t.advanceTo(t.heard[proven-1].sent)
+		t.heard = append(t.heard[:0], t.heard[proven:]...)
+	}
+}
+
+// remember adds a request to t.heard. Of several requests that are close together, one is enough.
+func (t *trust) remember(sent, now driver.Instant) {
 	// After a stall many answers arrive at once, and their goroutines record them in any order.
-	i, same := slices.BinarySearchFunc(t.heard, sent, func(h heard, sent driver.Instant) int { return cmp.Compare(h.sent.Sub(sent), 0) })
-	// One of several requests that are close together is enough.
-	if !same && (i == 0 || sent.Sub(t.heard[i-1].sent) > t.lag/16) {
+	i, duplicate := slices.BinarySearchFunc(t.heard, sent, func(h heard, sent driver.Instant) int {
+		return cmp.Compare(h.sent.Sub(sent), 0)
+	})
+	closeToPrevious := i > 0 && sent.Sub(t.heard[i-1].sent) <= t.lag/16
+	if !duplicate && !closeToPrevious {
 		t.heard = slices.Insert(t.heard, i, heard{sent, now})
 	}
 }
