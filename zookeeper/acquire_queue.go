@@ -14,44 +14,51 @@ import (
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
-// predecessors has the nodes that were before a node when it was created, with the rank of each.
-// None can be added later. So the node has the lock when all of them have gone, or when it
-// fits beside those that are left.
+// predecessors maps the nodes that are older than a claim's node to their rank: a sequence number
+// or a creation zxid. The set can only shrink. So the claim may hold the lock once the set is
+// empty, or once the claim fits beside the remaining nodes.
 type predecessors map[string]int64
 
-// fits reports whether a claim may have the lock beside all those before it: they must be
-// no more than it allows, and no more than any of them allows. If not, prev is the node
-// to wait for: the last that wants the lock alone, or "" for any of them.
+// fits reports whether a claim may hold the lock beside all its predecessors. Their number must not
+// exceed the Others of the claim or of any predecessor.
+//
+// If the claim does not fit, prev is the node to watch. An exclusive claim watches its last
+// predecessor. A shared lock or slot watches the last exclusive one; "" stands for the whole queue.
 func (f predecessors) fits(others int) (fits bool, prev string) {
 	if others == 0 {
 		return len(f) == 0, f.last()
 	}
 	room := others
-	alone := make(predecessors)
+	exclusive := make(predecessors)
 	for name, rank := range f {
 		n := othersOf(name)
-		if room = min(room, n); n == 0 {
-			alone[name] = rank
+		room = min(room, n)
+		if n == 0 {
+			exclusive[name] = rank
 		}
 	}
-	return len(f) <= room, alone.last()
+	return len(f) <= room, exclusive.last()
 }
 
-// turns returns the nodes that may have the lock by now, because they fit beside all those
-// before them. It returns at most the last 20.
+// maxTurns bounds the nodes that one check for dead waiters reads.
+const maxTurns = 20
+
+// turns returns the nodes whose turn has come, because they fit beside all earlier nodes. It
+// returns at most the last maxTurns.
 func (f predecessors) turns() []string {
 	names := slices.SortedFunc(maps.Keys(f), func(a, b string) int { return cmp.Compare(f[a], f[b]) })
 	room := math.MaxInt
 	for i, name := range names {
-		if room = min(room, othersOf(name)); i > room {
+		room = min(room, othersOf(name))
+		if i > room {
 			names = names[:i]
 			break
 		}
 	}
-	return names[max(len(names)-20, 0):]
+	return names[max(len(names)-maxTurns, 0):]
 }
 
-// last returns the name just before the node.
+// last returns the predecessor with the highest rank, or "" if there is none.
 func (f predecessors) last() (last string) {
 	for name, rank := range f {
 		if last == "" || rank > f[last] {
@@ -90,18 +97,19 @@ func (p *claimState) listQueue(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// updatePredecessors is readQueue for names that were just listed.
+// updatePredecessors is readQueue for names that were just listed. The first listing that contains
+// the claim's node determines the predecessors. Later listings only remove deleted nodes.
 func (p *claimState) updatePredecessors(ctx context.Context, names []string) (found bool, err error) {
 	own := baseName(p.node)
 	if !slices.Contains(names, own) {
 		return false, nil
 	}
 	if p.predecessors != nil {
-		there := make(map[string]bool, len(names))
+		listed := make(map[string]bool, len(names))
 		for _, name := range names {
-			there[name] = true
+			listed[name] = true
 		}
-		maps.DeleteFunc(p.predecessors, func(name string, _ int64) bool { return !there[name] })
+		maps.DeleteFunc(p.predecessors, func(name string, _ int64) bool { return !listed[name] })
 		return true, nil
 	}
 	before, unsure := splitBySequence(names, own)
@@ -122,25 +130,26 @@ func (p *claimState) updatePredecessors(ctx context.Context, names []string) (fo
 	return true, nil
 }
 
-// behind reports whether the claim's node has to wait for another one. A node that is not
-// ephemeral belongs to another program, and blocks nobody.
+// behind reports whether other is a predecessor of the claim's node: an older, ephemeral node. A
+// node that is not ephemeral belongs to another program, and blocks no claim.
 func (p *claimState) behind(other zkclient.Stat) bool {
-	return other.Czxid != 0 && other.Czxid < p.zxid && other.Ephemeral()
+	exists := other.Czxid != 0
+	return exists && other.Czxid < p.zxid && other.Ephemeral()
 }
 
-// isHeld reports whether another claim has the lock, and sets the answer to Held if so.
+// isHeld reports whether other claims keep this claim out, and sets the answer to Held if so.
 // The error is ErrNoNode if the queue does not exist.
 func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, err error) {
 	all, err := p.blockers(ctx)
 	if len(all) == 0 {
 		return false, err
 	}
-	// The server may lag, and the lock be free. It catches up before it answers the next read.
+	// A lagging server may list a released lock. The sync makes it catch up before the next read.
 	caughtUp, err := p.s.BeginSync(ctx, p.parent)
 	if err != nil {
 		return false, err
 	}
-	if p.others > 0 { // one live node is not enough to refuse it
+	if p.others > 0 { // one live node is not enough to refuse a shared lock or slot
 		all, err = p.blockers(ctx)
 	}
 	if err == nil {

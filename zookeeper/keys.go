@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
-// The nodes of a lock, as docs/internals/format.md has them:
+// The nodes of a lock, as docs/internals/format.md specifies them:
 //
 //	prefix/name~                  the queue of a name: a container
 //	prefix/name~/id-session~seq   an acquisition, waiting or holding; ephemeral; its data are "<ttl in ms> <owner>"
@@ -27,8 +27,8 @@ func (st *store) queue(name string) string {
 	return st.o.Prefix + "/" + keyescape.Encode(name, keyescape.Marks) + "~"
 }
 
-// records returns the parent of all records. Its name does not end in a tilde, so no release
-// takes it for a queue.
+// records returns the parent of all records. Its name does not end in a tilde, so no version
+// of this library mistakes it for a queue.
 func (st *store) records() string { return st.o.Prefix + "/~success" }
 
 // recordPath ends in a tilde because a node cannot be named "." or "..".
@@ -56,7 +56,7 @@ func childPaths(parent string, names []string) []string {
 	return paths
 }
 
-// othersOf returns how many may hold the lock beside a node's acquisition.
+// othersOf returns how many other claims may hold the lock beside a node's acquisition.
 func othersOf(name string) int {
 	head, _, _ := strings.Cut(name, "~")
 	_, others, _ := strings.Cut(head, "+")
@@ -71,8 +71,8 @@ func isOf(name, id string) bool {
 	return ok && i >= 0 && head[:i] == keyescape.Encode(id, keyescape.Marks)
 }
 
-// sequence returns a node's sequence number. It is not ok if the name does not begin with
-// an ID: then the node is not an acquisition.
+// sequence returns a node's sequence number. ok is false unless the name begins with an ID and ends
+// with a number: any other node is not an acquisition.
 func sequence(name string) (n int32, ok bool) {
 	head, digits, _ := strings.Cut(name, "~")
 	id, _, _ := strings.Cut(head, "-")
@@ -85,17 +85,20 @@ const idLen = 26
 // isFormat1 reports whether an acquisition's node has no session in its name.
 func isFormat1(name string) bool { return name[idLen] == '~' }
 
-// splitBySequence finds out from the names in a queue which nodes are before own. The servers'
-// sequence numbers grow to 2147483647; after that the servers give this number and
-// negative ones again and again. So while own is below 2147483647, a smaller number is
-// surely older. For all other nodes, unsure, only the time of their creation tells.
+// splitBySequence sorts the other acquisitions in a queue into the nodes whose sequence number
+// proves that they are older than own, and the rest, which only their creation zxid can order.
+//
+// The servers' sequence numbers grow to 2147483647. After that the servers repeat this number and
+// negative numbers. So a smaller number proves an older node only if it is not negative and the
+// number of own is below 2147483647.
 func splitBySequence(names []string, own string) (before, unsure []string) {
 	mine, _ := sequence(own)
+	ownBelowMax := mine < math.MaxInt32
 	for _, name := range names {
 		n, ok := sequence(name)
 		switch {
 		case !ok || name == own:
-		case 0 <= n && n < mine && mine < math.MaxInt32:
+		case ownBelowMax && 0 <= n && n < mine:
 			before = append(before, name)
 		default:
 			unsure = append(unsure, name)
@@ -109,7 +112,8 @@ func describe(c *driver.Claim, holder zkclient.Node) {
 	if ms, owner, ok := strings.Cut(holder.Data, " "); ok {
 		ms, _, _ = strings.Cut(strings.TrimSuffix(ms, revoked), "#")
 		if n, err := strconv.ParseInt(ms, 10, 64); err == nil {
-			c.Holder, c.Left = owner, time.Duration(n)*time.Millisecond
+			c.Holder = owner
+			c.Left = time.Duration(n) * time.Millisecond
 		}
 	}
 	if isReleased(holder.Data) { // wall clocks may differ, but Left is only information

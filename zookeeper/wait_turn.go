@@ -12,36 +12,35 @@ import (
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
-// A dead waiter's node exists until its session ends. So that it does not block the
-// others for that long, a node's version shows whether it is still waiting. A waiter
-// writes its node after markDelay, and again before it takes the lock. If its turn has
-// come and the version still says that it waits, it is dead or cut off, and those behind
-// it delete the node in that version. If it takes the lock at the same moment, one of the
-// two writes fails.
-const waitingVersion = int32(1) // the version of a waiting node; with any other it may have the lock
+// A dead waiter's node exists until its session expires. So that it does not block the queue for
+// that long, a node's version shows whether its claim is still waiting. A waiter writes its node
+// after markDelay, and again before it takes the lock. If its turn has come and the node keeps
+// waitingVersion, the waiter is dead or disconnected, and a later waiter deletes the node on
+// condition of that version. If the first waiter takes the lock at the same moment, either its
+// write or the delete fails.
+const waitingVersion = int32(1) // a node with any other version may hold the lock
 
 const (
 	// markDelay is how long a waiter waits before it writes its node. Most waits are
 	// shorter, and save the write.
 	markDelay = 100 * time.Millisecond
-	// turnTimeout is how long a waiter has to take the lock when its turn has come, in
+	// maxTurnTimeout is how long a waiter has to take the lock when its turn has come, in
 	// addition to the time that the servers need. The waiter behind a dead one has half
 	// as long, and so on, down to minTurnTimeout: waiters often die together.
 	maxTurnTimeout = 1500 * time.Millisecond
 	minTurnTimeout = 250 * time.Millisecond
-	// checkInterval is how often a waiter checks those whose turn it is. If there are many
-	// waiters, those far back check less often, so that there are about 50 checks in each
-	// checkInterval.
+	// checkInterval is how often a waiter checks the nodes whose turn has come. In a long queue,
+	// waiters far back check less often, so that there are about 50 checks in each checkInterval.
 	checkInterval = time.Second
 	checkSpacing  = checkInterval / 50
 )
 
 // turn is what a waiting claim knows about the claim whose turn it is.
 type turn struct {
-	marked  bool           // its own node may have the version waitingVersion
-	version int32          // the last known version of its own node
-	next    string         // a node that could have the lock, but still has the version waitingVersion
-	since   driver.Instant // when next was first seen so
+	marked  bool           // the claim's own node may have waitingVersion
+	version int32          // the last known version of the claim's own node
+	next    string         // a node whose turn has come, but which still has waitingVersion
+	since   driver.Instant // when next was first seen in that state
 	dead    int            // how many dead nodes in a row were deleted
 }
 
@@ -59,13 +58,14 @@ func (p *claimState) nextCheck() time.Duration {
 	return max(checkInterval, time.Duration(len(p.predecessors))*checkSpacing)
 }
 
+// turnTimeout returns how long p.turn.next may take to write its node before it counts as dead.
 func (p *claimState) turnTimeout() time.Duration {
 	return max(maxTurnTimeout>>min(p.turn.dead, 8), minTurnTimeout) + 4*p.s.st.client.PeakRTT()
 }
 
-// evictDeadWaiter first marks the claim's node as waiting. In later calls it deletes the node
-// whose turn has come if that does not take the lock in time. Errors are ignored: the
-// next call tries again.
+// evictDeadWaiter marks the claim's node as waiting on its first call. Later calls delete a
+// predecessor whose turn has come but which has not taken the lock within turnTimeout. The delete
+// requires waitingVersion, so it never removes a holder. Errors are ignored: the next call retries.
 func (p *claimState) evictDeadWaiter(ctx context.Context) {
 	t := &p.turn
 	if !t.marked {
@@ -75,14 +75,24 @@ func (p *claimState) evictDeadWaiter(ctx context.Context) {
 		}
 		return
 	}
-	if connectedAt, _ := p.s.ConnectedAt(); connectedAt.IsZero() || connectedAt.Sub(t.since) > 0 {
-		t.next = "" // it may have been cut off too, so its time starts again
+	connectedAt, _ := p.s.ConnectedAt()
+	interrupted := connectedAt.IsZero() || connectedAt.Sub(t.since) > 0
+	if interrupted {
+		t.next = "" // that waiter may have been disconnected too, so its timeout restarts
 	} else if t.next != "" && t.since.Add(p.turnTimeout()).Reached(driver.Now()) {
-		if zkclient.Answered(p.s.Delete(ctx, p.parent+"/"+t.next, waitingVersion)) { // else the living may be cut off too
+		err := p.s.Delete(ctx, p.parent+"/"+t.next, waitingVersion)
+		if zkclient.Answered(err) { // without an answer, live waiters may be disconnected too
 			t.dead++
 		}
-		t.next = "" // if it still exists, its time starts again
+		t.next = "" // if the node still exists, its timeout restarts
 	}
+	p.observeTurn(ctx)
+}
+
+// observeTurn sets p.turn.next to a predecessor whose turn has come but which is still marked as
+// waiting. The timeout starts when a node is first seen in that state.
+func (p *claimState) observeTurn(ctx context.Context) {
+	t := &p.turn
 	if found, err := p.readQueue(ctx); !found || err != nil {
 		return
 	}
@@ -93,13 +103,15 @@ func (p *claimState) evictDeadWaiter(ctx context.Context) {
 	}
 	next := ""
 	for i, name := range names {
-		if stats[i].Czxid != 0 && stats[i].Version == waitingVersion {
+		exists := stats[i].Czxid != 0
+		if exists && stats[i].Version == waitingVersion {
 			next = name
 			break
 		}
 	}
 	if t.next != next {
-		t.next, t.since = next, driver.Now()
+		t.next = next
+		t.since = driver.Now()
 	}
 	if next == "" {
 		t.dead = 0
@@ -115,9 +127,11 @@ func (p *claimState) takeTurn(ctx context.Context) error {
 	return nil
 }
 
-// write writes p.data to the node, which also removes its mark as waiting.
+// write writes p.data to the node, and raises the node's version above waitingVersion in the same
+// transaction. After that no waiter can evict the node.
 func (p *claimState) write(ctx context.Context) error {
-	for t := &p.turn; ; {
+	t := &p.turn
+	for {
 		last := max(t.version, waitingVersion)
 		var ops []op
 		for v := t.version; v <= last; v++ { // the write that marks it as waiting may still be under way
@@ -135,7 +149,8 @@ func (p *claimState) write(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if ttl, _, _ := strings.Cut(node.Data, " "); strings.HasSuffix(ttl, revoked) { // by Break, since an earlier copy of the request
+		ttl, _, _ := strings.Cut(node.Data, " ")
+		if strings.HasSuffix(ttl, revoked) { // an earlier attempt took the lock, and Break has revoked it
 			p.lost(driver.ErrRevoked)
 		}
 		t.version = node.Version
