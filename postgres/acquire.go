@@ -7,10 +7,10 @@ import (
 // An acquisition is a pg_try_advisory_lock on the shared session of its TTL, sent in one batch
 // with other claims (session_batch.go). If the lock is held, wait.go takes over.
 
-// beginAcquire attaches a new claim to the shared session, or returns nil if that must be
-// opened first. It returns false if it has answered the claim without the server.
+// beginAcquire attaches a new claim to the shared session and returns that session, or nil if it
+// must be opened first. It returns false if it has answered the claim without asking the server.
 func (st *store) beginAcquire(c *driver.Claim) (*session, bool) {
-	if c.Fenced && st.standby.isDown() { // do not block others while no token can be had
+	if c.Fenced && st.standby.isDown() { // do not block other claims while no token can be issued
 		c.Answer = driver.Answer{State: driver.Gone, Err: errStandby}
 		return nil, false
 	}
@@ -24,27 +24,29 @@ func (st *store) beginAcquire(c *driver.Claim) (*session, bool) {
 	return s, true
 }
 
-// skipsTry answers Held for a claim that should queue without trying first: a waiter for its
-// lock exists, or this Locker has just passed the lock on.
+// skipsTry reports whether a claim should queue without trying first, and if so answers Held. That
+// is the case if this Locker already waits for the lock, or has just handed it off to a waiter.
 func (st *store) skipsTry(c *driver.Claim) bool {
 	ws := &st.waiters
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	passed := c.Others == 0 && isRecent(ws.passed, passedFor)
-	if !passed && len(ws.active) == 0 {
+	recentHandOff := c.Others == 0 && isRecent(ws.passed, passedFor)
+	if !recentHandOff && len(ws.active) == 0 {
 		return false
 	}
 	r := st.requestOf(c)
-	if ws.active[r] == nil && !(passed && ws.passedKey == r.key) {
+	handedOff := recentHandOff && ws.passedKey == r.key
+	if ws.active[r] == nil && !handedOff {
 		return false
 	}
 	c.Answer = driver.Answer{State: driver.Held, Holder: st.pool.holderOf(r.key).owner}
 	return true
 }
 
-// planAcquire reports whether a try must be sent for the claim, and chooses its statement. If full
-// is not nil no locks can be taken. s.mu is held.
-func (cs *claimState) planAcquire(full error) bool {
+// planAcquire reports whether a try must be sent for the claim, and chooses its statement. No try
+// is sent while the claim has a rival on its session: the claim is refused if the rival holds its
+// lock, and blocked otherwise. Without a rival, a non-nil quotaErr fails the claim. s.mu is held.
+func (cs *claimState) planAcquire(quotaErr error) bool {
 	if cs.phase != claimNew && cs.phase != claimBlocked {
 		return false
 	}
@@ -53,11 +55,12 @@ func (cs *claimState) planAcquire(full error) bool {
 		cs.setPhase(claimBlocked)
 	case rival != nil:
 		if rival.key == cs.key {
-			cs.holder, cs.holderTTL = rival.owner, cs.s.ttl
+			cs.holder = rival.owner
+			cs.holderTTL = cs.s.ttl
 		}
 		cs.setPhase(claimGone)
-	case full != nil:
-		cs.err = full
+	case quotaErr != nil:
+		cs.err = quotaErr
 		cs.setPhase(claimGone)
 	default:
 		cs.op = opTry
@@ -71,9 +74,9 @@ func (cs *claimState) planAcquire(full error) bool {
 	return cs.phase == claimTaking
 }
 
-// rival returns a claim on the same session that keeps cs from a try, or nil: the server would grant
-// the lock, or the queue's, to the session again. A holder is preferred, since it decides the
-// answer. s.mu is held.
+// rival returns a claim on the same session that conflicts with cs, or nil. The server cannot keep
+// such claims apart: it would grant the lock, or the queue lock, to the same session again. A rival
+// that holds its lock is preferred, since it decides the answer. s.mu is held.
 func (cs *claimState) rival() (rival *claimState) {
 	for _, key := range [...]int64{cs.key, cs.queueKey} {
 		for other := cs.s.locks[key]; other != nil && other.excludes(cs); other = other.nextReader {
@@ -83,7 +86,7 @@ func (cs *claimState) rival() (rival *claimState) {
 			rival = other
 		}
 	}
-	for _, earlier := range cs.s.blocked { // newcomers must not starve these
+	for _, earlier := range cs.s.blocked { // new claims must not starve blocked claims
 		if earlier == cs {
 			break
 		}
@@ -94,15 +97,19 @@ func (cs *claimState) rival() (rival *claimState) {
 	return rival
 }
 
-// excludes reports whether a try for other may not be sent while cs is at the server. s.mu is held.
+// excludes reports whether a try for other must not be sent while cs is at the server. Only readers
+// may overlap on a key. s.mu is held.
 func (cs *claimState) excludes(other *claimState) bool {
 	if cs.key == other.key {
-		return !cs.shared || !other.shared || cs.inDoubt && cs.phase != claimHeld // or overlapping tries could put off the undo for ever
+		bothReaders := cs.shared && other.shared
+		undoPending := cs.inDoubt && cs.phase != claimHeld // overlapping tries could postpone it for ever
+		return !bothReaders || undoPending
 	}
 	return cs.key == other.queueKey
 }
 
-// grant sets the answer for a claim that has its lock. s.mu is held.
+// grant answers Granted for a claim that holds its lock. The TTL counts from the send time of the
+// last statement that confirmed the session. s.mu is held.
 func (cs *claimState) grant(c *driver.Claim) {
 	c.Answer = driver.Answer{State: driver.Granted, Token: cs.token, From: cs.s.confirmed}
 }

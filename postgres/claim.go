@@ -8,7 +8,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// claimPhase says what a session has of a claim. These are all the transitions:
+// claimPhase is the state of a claim on its session. These are all the transitions:
 //
 //	from                         event                                           to
 //	claimNew                     it needs the answer to another claim first      claimBlocked
@@ -18,7 +18,7 @@ import (
 //	claimHeld                    Free, or the grant came after it was abandoned  claimReleasing
 //	claimHeld                    a waiter passes its lock on to its claims       claimGone
 //	claimReleasing               the server ends the session first               claimHeld
-//	claimTaking, claimReleasing  it ends as the last claim of a lock in doubt    claimUndoing
+//	claimTaking, claimReleasing  it is the last claim of a lock in doubt         claimUndoing
 //	claimTaking, claimReleasing  any other answer                                claimGone
 //	claimUndoing                 the answer                                      claimGone
 //
@@ -35,27 +35,29 @@ const (
 	claimGone
 )
 
+// inFlight reports whether the outcome of a statement for the claim is outstanding.
 func (p claimPhase) inFlight() bool {
 	return p == claimTaking || p == claimReleasing || p == claimUndoing
 }
 
+// atServer reports whether the session holds, or may hold, a lock for the claim.
 func (p claimPhase) atServer() bool { return p == claimHeld || p.inFlight() }
 
 // claimState is a claim's lock on a session, or its request for one. The server knows only
-// sessions, so claimState records which claim has a lock, and makes sure that only this claim
-// unlocks it, and once.
+// sessions, so claimState records which claim holds a lock, and makes sure that only this claim
+// unlocks it, and only once.
 //
 // The server counts how often a session has taken a lock. So a writer is the only claim for its
-// number, while each reader adds one to the count and need not wait for the answers to the others.
+// key, while each reader adds one to the count and need not wait for the answers to other readers.
 type claimState struct {
 	s        *session
-	key      int64 // the number of the lock
-	queueKey int64 // the number of the queue's lock; key for a claim that ignores the queue
+	key      int64 // of the advisory lock
+	queueKey int64 // of the queue lock (wait_queue.go); equal to key if the claim ignores the queue
 	shared   bool
 	owner    string
 	fenced   bool
-	place    bool // it is the queue's lock of a waiter that polls, so its loss harms nobody
-	waited   bool // a waiter got it, so others are likely to be queued
+	place    bool // it is the queue lock of a waiter that polls, so its loss is harmless
+	waited   bool // a waiter acquired it, so more waiters are likely to be queued
 	lost     func(error)
 
 	// The rest is under s.mu.
@@ -63,14 +65,14 @@ type claimState struct {
 	phase      claimPhase
 	op         lockOp      // what its statement does, while it is in flight
 	nextReader *claimState // another reader on the session
-	uncounted  bool        // it relies on another reader's count, since a waiter got the lock once for both
+	uncounted  bool        // it relies on another reader's count, since a waiter took the lock once for both
 	inDoubt    bool        // a statement for its lock has failed, so the server's count may be too high
-	abandoned  bool        // the claim has given it up: if a late answer brings the lock, it is unlocked at once
+	abandoned  bool        // its caller has given up: if a late answer grants the lock, it is unlocked at once
 	detached   bool        // the pool no longer counts it
 	published  bool        // its label was sent, and not refused for lack of room
 	label      []int64     // the numbers of its label that it may have locked
 	token      int64
-	standby    bool          // the synchronous standby may not have the token yet
+	standby    bool          // the token may not have reached the synchronous standby yet
 	holder     string        // the holder's owner, if the holder is on this session
 	holderTTL  time.Duration // how long the holder's session outlives it, if that is known
 	err        error         // why the last statement failed
@@ -79,9 +81,10 @@ type claimState struct {
 // hasLock reports whether the lock was granted, and is not known to be released. s.mu is held.
 func (cs *claimState) hasLock() bool { return cs.phase == claimHeld || cs.phase == claimReleasing }
 
-// setPhase also updates the session's lists and counts of claims. s.mu is held.
+// setPhase moves the claim to a phase, and updates the session's lists and counts. s.mu is held.
 func (cs *claimState) setPhase(to claimPhase) {
-	s, from := cs.s, cs.phase
+	s := cs.s
+	from := cs.phase
 	if from == to {
 		return
 	}
@@ -106,14 +109,18 @@ func (cs *claimState) setPhase(to claimPhase) {
 	}
 }
 
+// link adds the claim to s.locks. The first claim of a key uses up one lock of the quota.
 func (cs *claimState) link() {
 	s := cs.s
-	cs.nextReader, s.locks[cs.key] = s.locks[cs.key], cs
+	cs.nextReader = s.locks[cs.key]
+	s.locks[cs.key] = cs
 	if cs.nextReader == nil {
 		s.quota--
 	}
 }
 
+// unlink removes the claim from s.locks. A remaining claim of the same key inherits inDoubt, so that
+// the last claim undoes the lock.
 func (cs *claimState) unlink() {
 	s := cs.s
 	first := s.locks[cs.key]
@@ -121,7 +128,8 @@ func (cs *claimState) unlink() {
 	for *at != cs {
 		at = &(*at).nextReader
 	}
-	*at, cs.nextReader = cs.nextReader, nil
+	*at = cs.nextReader
+	cs.nextReader = nil
 	cs.label = nil
 	if first == nil {
 		delete(s.locks, cs.key)
@@ -134,31 +142,36 @@ func (cs *claimState) unlink() {
 
 func newClaimState(s *session, c *driver.Claim) *claimState {
 	key := lockKey(s.st.o.Prefix, c.Name)
-	next := key
+	queue := key
 	shared := c.Others > 0
 	if c.Queue || shared { // readers that ignore the queue could keep a waiting writer out for ever
-		next = queueKey(key)
+		queue = queueKey(key)
 	}
-	return &claimState{s: s, key: key, queueKey: next, shared: shared, owner: c.Owner, fenced: c.Fenced, lost: c.Lost}
+	return &claimState{s: s, key: key, queueKey: queue, shared: shared, owner: c.Owner, fenced: c.Fenced, lost: c.Lost}
 }
 
-// retainOrDetach reports whether the session has the claim's lock, or may have it and will not
-// answer. Otherwise it separates the claim from the session: if a statement under way
-// still brings the lock, that is unlocked at once. cs may be nil.
+// retainOrDetach reports whether the claim must stay on its session: it holds the lock, it repeats
+// a Free that is in flight, or the session ended before answering it. Otherwise cs is abandoned, and
+// the answer is Gone, or Unknown while a statement is in flight. If that statement still takes the
+// lock, it is unlocked at once. cs may be nil.
 func (cs *claimState) retainOrDetach(c *driver.Claim) bool {
 	c.Answer = driver.Answer{State: driver.Gone}
 	if cs == nil {
 		return false
 	}
 	cs.s.mu.Lock()
-	asked := cs.phase.inFlight()
-	known := cs.phase == claimHeld || cs.phase == claimReleasing && c.Op == driver.Free || asked && cs.s.cause != nil
-	cs.abandoned = cs.abandoned || !known
+	inFlight := cs.phase.inFlight()
+	repeatsFree := cs.phase == claimReleasing && c.Op == driver.Free
+	replyLost := inFlight && cs.s.cause != nil
+	retain := cs.phase == claimHeld || repeatsFree || replyLost
+	if !retain {
+		cs.abandoned = true
+	}
 	cs.s.mu.Unlock()
 	switch {
-	case known:
+	case retain:
 		return true
-	case asked:
+	case inFlight:
 		c.Answer = driver.Answer{Err: errUnanswered}
 	default:
 		cs.detach()
@@ -169,28 +182,33 @@ func (cs *claimState) retainOrDetach(c *driver.Claim) bool {
 	return false
 }
 
-// detach records that nothing of the claim is left on the session.
+// detach tells the pool that the claim no longer uses the session. It is idempotent.
 func (cs *claimState) detach() {
 	cs.s.mu.Lock()
-	out := cs.detached
+	wasDetached := cs.detached
 	cs.detached = true
 	cs.s.mu.Unlock()
-	if !out {
+	if !wasDetached {
 		cs.s.st.pool.leave(cs.s)
 	}
 }
 
-// answer sets the claim's answer after a call. err is the error of the call, if any.
+// answer sets the claim's answer after a call, whose error is err. The answer is Granted only if the
+// claim holds its lock on a session that has not ended. It is Gone or Held only if nothing of the
+// claim can be at the server, and Unknown otherwise.
 func (cs *claimState) answer(c *driver.Claim, err error) {
 	s := cs.s
 	s.mu.Lock()
+	held := cs.phase == claimHeld
+	heldOnEndedSession := held && s.cause != nil
+	notYetFreed := held && c.Op == driver.Free
 	switch {
-	case cs.phase.inFlight(), cs.phase == claimHeld && (s.cause != nil || c.Op == driver.Free):
+	case cs.phase.inFlight(), heldOnEndedSession, notYetFreed:
 		c.Answer = driver.Answer{Err: err}
 		if err == nil {
 			c.Err = fmt.Errorf("%w: %w", driver.ErrUnavailable, s.cause)
 		}
-	case cs.phase == claimHeld:
+	case held:
 		cs.grant(c)
 	case c.Op == driver.Free, cs.err != nil: // cs.err may be from a late answer
 		c.Answer = driver.Answer{State: driver.Gone, Err: cs.err}

@@ -11,34 +11,44 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
-// sessionBatch has the claims of a call that go to one session.
+// sessionBatch contains the claims of a call that go to one session.
 type sessionBatch struct {
-	s      *session // nil if the session for the TTL must be made first
+	s      *session // nil if the session for the TTL must be opened first
 	ttl    time.Duration
 	claims []*driver.Claim
 }
 
-// groupBySession assigns each claim to the session that knows it, or else to the session for its
-// TTL. It answers claims that need no session.
+// groupBySession assigns each claim to the session that retains it, or else to the shared session
+// for its TTL. It answers claims that need no session.
 func (st *store) groupBySession(batches []sessionBatch, claims []*driver.Claim) []sessionBatch {
 	for n, c := range claims {
 		var s *session
-		if e, waits := c.Data.(*waitEntry); waits && !e.resolve(c) {
-			continue
+		if e, waits := c.Data.(*waitEntry); waits {
+			waitFinished := e.resolve(c)
+			if !waitFinished {
+				continue
+			}
 		}
 		cs, _ := c.Data.(*claimState)
+		retained := cs.retainOrDetach(c)
 		switch {
-		case cs.retainOrDetach(c):
+		case retained:
 			s = cs.s
 		case c.Op == driver.Free:
 			continue
 		default:
 			var send bool
-			if s, send = st.beginAcquire(c); !send {
+			s, send = st.beginAcquire(c)
+			if !send {
 				continue
 			}
 		}
-		i := slices.IndexFunc(batches, func(b sessionBatch) bool { return b.s == s && (s != nil || b.ttl == c.TTL) })
+		i := slices.IndexFunc(batches, func(b sessionBatch) bool {
+			if s == nil {
+				return b.s == nil && b.ttl == c.TTL
+			}
+			return b.s == s
+		})
 		if i < 0 {
 			batches = append(batches, sessionBatch{s: s, ttl: c.TTL, claims: claims[n : n+1 : n+1]})
 			continue
@@ -48,7 +58,7 @@ func (st *store) groupBySession(batches []sessionBatch, claims []*driver.Claim) 
 	return batches
 }
 
-// runBatch carries out a batch.
+// runBatch opens the batch's session if necessary, and answers its claims.
 func (st *store) runBatch(ctx context.Context, b sessionBatch) {
 	if b.s == nil {
 		s, err := st.pool.enter(ctx, b.ttl)
@@ -67,14 +77,15 @@ func (st *store) runBatch(ctx context.Context, b sessionBatch) {
 	b.s.do(ctx, b.claims)
 }
 
-// do takes and frees locks for claims, whose states are on this session.
+// do takes and frees locks for claims that are attached to this session, and answers them. If there
+// is a synchronous standby, a grant with a token stands only once that token has been replicated.
 func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 	err := s.changeLocks(ctx, claims)
 	if s.err() != nil {
 		s.failClaims(ctx, claims)
 		return
 	}
-	var kept, replicated []*driver.Claim
+	var kept, unreplicated []*driver.Claim
 	for _, c := range claims {
 		if c.Op == driver.Free && c.Keep > 0 {
 			kept = append(kept, c)
@@ -83,14 +94,14 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 		cs := c.Data.(*claimState)
 		cs.answer(c, err)
 		if c.State == driver.Granted && cs.standby {
-			replicated = append(replicated, c)
+			unreplicated = append(unreplicated, c)
 		}
 	}
 	if len(kept) > 0 {
 		s.keepForMinHold(ctx, kept)
 	}
-	if len(replicated) > 0 {
-		s.st.standby.awaitTokens(ctx, replicated)
+	if len(unreplicated) > 0 {
+		s.st.standby.awaitTokens(ctx, unreplicated)
 	}
 	s.publishLabels(ctx, claims)
 }
@@ -99,9 +110,9 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 // claim is blocked or must be undone.
 func (s *session) changeLocks(ctx context.Context, claims []*driver.Claim) (err error) {
 	entries, size := s.measureBatch(claims)
-	full := s.reserveQuota(ctx, entries)
+	quotaErr := s.reserveQuota(ctx, entries)
 	for unblocked := true; unblocked && err == nil; {
-		err = s.submit(ctx, size, func() bool { return s.writeBatch(claims, full) }, (*session).applyResults)
+		err = s.submit(ctx, size, func() bool { return s.writeBatch(claims, quotaErr) }, (*session).applyResults)
 		if err == nil {
 			unblocked, err = s.awaitClaims(ctx, claims)
 		}
@@ -116,7 +127,7 @@ func (s *session) changeLocks(ctx context.Context, claims []*driver.Claim) (err 
 	return err
 }
 
-// measureBatch returns at most how many entries of the lock table, and bytes of parameters, claims need.
+// measureBatch returns upper bounds on the lock table entries and parameter bytes for claims.
 func (s *session) measureBatch(claims []*driver.Claim) (entries, size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,10 +140,10 @@ func (s *session) measureBatch(claims []*driver.Claim) (entries, size int) {
 	return entries, size + entries*numberSize // for holdersIfRefused
 }
 
-// size returns the bytes of the claim's key, its queue's key and its label. s.mu is held.
+// size returns the parameter bytes of the claim's key, queue key and label. s.mu is held.
 func (cs *claimState) size() int { return (2 + len(cs.label)) * numberSize }
 
-// awaitClaims waits until all claims are held or gone, or a blocked one can go on.
+// awaitClaims waits until all claims are held or gone, or until a blocked claim can proceed.
 func (s *session) awaitClaims(ctx context.Context, claims []*driver.Claim) (unblocked bool, err error) {
 	err = s.await(ctx, func() bool {
 		settled := true
@@ -142,33 +153,44 @@ func (s *session) awaitClaims(ctx context.Context, claims []*driver.Claim) (unbl
 				rival := cs.rival()
 				unblocked = rival == nil || rival.phase == claimHeld
 			}
-			settled = settled && (cs.phase == claimHeld || cs.phase == claimGone)
+			if cs.phase != claimHeld && cs.phase != claimGone {
+				settled = false
+			}
 		}
 		return settled || unblocked
 	})
 	return unblocked, err
 }
 
-// writeBatch writes the statements for claims, and reports whether there are any. If full is not
-// nil no locks can be taken.
-func (s *session) writeBatch(claims []*driver.Claim, full error) bool {
+// writeBatch writes the statements for claims, and reports whether there are any. If quotaErr is not
+// nil, no locks are taken. Only a claim in claimHeld is unlocked: otherwise an earlier Free may have
+// unlocked its key, and another claim on the session may hold that key now.
+func (s *session) writeBatch(claims []*driver.Claim, quotaErr error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.cause != nil { // keepAliveLoop has ended it meanwhile
+	if s.cause != nil { // keepAliveLoop has ended the session meanwhile
 		return false
 	}
 	states := s.out.claims[:0]
-	var tried []int64          // by callers that will not wait, and so need a HeldError
-	for _, c := range claims { // before the releases, which would block them
-		if cs := c.Data.(*claimState); c.Op == driver.Take && cs.planAcquire(full) {
+	var tried []int64 // the keys of callers that will not wait, and so need a HeldError
+	// Tries are planned first, because a planned release would block a try for the same key.
+	for _, c := range claims {
+		if c.Op != driver.Take {
+			continue
+		}
+		cs := c.Data.(*claimState)
+		mustTry := cs.planAcquire(quotaErr)
+		if mustTry {
 			states = append(states, cs)
 			if !c.Queue && !slot.IsInternal(c.Name) {
 				tried = append(tried, cs.key)
 			}
 		}
 	}
-	for _, c := range claims { // an earlier Free may have unlocked it, and another claim may have the number now
-		if cs := c.Data.(*claimState); c.Op == driver.Free && c.Keep == 0 && cs.phase == claimHeld {
+	for _, c := range claims {
+		cs := c.Data.(*claimState)
+		freeNow := c.Op == driver.Free && c.Keep == 0
+		if freeNow && cs.phase == claimHeld {
 			cs.planRelease()
 			states = append(states, cs)
 		}
@@ -186,18 +208,19 @@ func (s *session) writeLocks(states []*claimState) {
 	slices.SortStableFunc(states, func(a, b *claimState) int { return int(a.op) - int(b.op) })
 	s.out.claims = states
 	for len(states) > 0 {
-		do, n := states[0].op, 1
-		for n < len(states) && states[n].op == do {
+		op := states[0].op
+		n := 1
+		for n < len(states) && states[n].op == op {
 			n++
 		}
 		s.out.addEach(states[:n], func(cs *claimState) int64 { return cs.key })
-		if do > opLeaveShared {
+		if op.usesQueueKey() {
 			s.out.addEach(states[:n], func(cs *claimState) int64 { return cs.queueKey })
 		}
 		if n == 1 {
-			s.bind(opStatements[do].one)
+			s.bind(opStatements[op].one)
 		} else {
-			s.bind(opStatements[do].many)
+			s.bind(opStatements[op].many)
 		}
 		states = states[n:]
 	}
@@ -221,7 +244,9 @@ func (x *exchange) addEach(states []*claimState, number func(*claimState) int64)
 	x.add(append(text, '}'))
 }
 
-// applyResults handles the answer to statements that lock or unlock.
+// applyResults applies the reply to a batch to its claims, and starts to undo the locks that are
+// abandoned or in doubt. An error puts every lock of the batch in doubt, because a rollback does not
+// free session-level locks. A reply that arrives after the session has ended is ignored.
 func (s *session) applyResults(x *exchange) {
 	err := classifyError(x.err)
 	holderRows := x.rowsOf(holdersIfRefused) // it is the last statement
@@ -250,7 +275,8 @@ func (s *session) applyResults(x *exchange) {
 			cs.applyRow(x.rows[i], table)
 		}
 		if cs.phase.inFlight() {
-			unwanted, size = append(unwanted, cs), size+cs.size()
+			unwanted = append(unwanted, cs)
+			size += cs.size()
 		} else if cs.abandoned {
 			abandoned = append(abandoned, cs)
 		}
@@ -268,22 +294,24 @@ func (s *session) applyResults(x *exchange) {
 	}
 }
 
-// applyRow takes the server's answer for one claim. s.mu is held.
+// applyRow applies the server's answer for one claim. A successful try makes the claim a holder; if
+// the claim was abandoned meanwhile, its release is planned at once. s.mu is held.
 func (cs *claimState) applyRow(row string, table lockTable) {
 	switch {
 	case cs.phase == claimUndoing:
 		cs.setPhase(claimGone)
 	case cs.phase == claimReleasing:
-		if row == "f" {
+		if row == "f" { // the session did not hold the lock
 			cs.err = driver.ErrTaken
 		}
 		cs.settle()
-	case row == "f":
+	case row == "f": // the try was refused
 		cs.holderTTL = table.locks[cs.key].ttl
 		cs.settle()
 	default:
 		var err error
-		if cs.token, cs.standby, err = parseToken(row); err != nil {
+		cs.token, cs.standby, err = parseToken(row)
+		if err != nil {
 			cs.applyError(err)
 			return
 		}
@@ -294,8 +322,8 @@ func (cs *claimState) applyRow(row string, table lockTable) {
 	}
 }
 
-// applyError takes a failure, after which it is unknown whether the claim's statement was carried
-// out. s.mu is held.
+// applyError marks the claim's lock as in doubt and settles the claim. After an error it is unknown
+// whether the claim's statement took effect. s.mu is held.
 func (cs *claimState) applyError(err error) {
 	if cs.phase == claimTaking {
 		cs.err = err
@@ -304,7 +332,8 @@ func (cs *claimState) applyError(err error) {
 	cs.settle()
 }
 
-// undo unlocks what applyResults has found unwanted or in doubt, or else ends the session.
+// undo unlocks the locks that applyResults has found abandoned or in doubt. If the unlock fails, undo
+// ends the session, which frees them.
 func (s *session) undo(states []*claimState, size int) {
 	ctx := context.Background()
 	for s.enterBehind(ctx, size) != nil {

@@ -15,16 +15,25 @@ type statement struct {
 
 func (st *statement) isGuarded() bool { return strings.HasSuffix(st.sql, sessionGuard) }
 
-// isSimple reports a statement of a [querier]. It is alone in its exchange, and its rows have all columns.
+// isSimple reports whether st comes from a [querier]. Such a statement is alone in its exchange, and
+// its rows contain all columns.
 func (st *statement) isSimple() bool { return st.name == "" }
 
-// idleTimeoutSetting is the setting that makes the server end a silent session. For servers without
+// idleTimeoutSetting is the setting that makes the server close an idle session. For servers without
 // it see session.timeoutSetting.
 const idleTimeoutSetting = "idle_session_timeout"
 
+// The SQLSTATEs that a session treats specially.
+const (
+	lockNotAvailable      = "55P03" // lock_timeout has expired
+	invalidStatementName  = "26000" // the statement was not prepared on this session
+	insufficientPrivilege = "42501"
+	undefinedObject       = "42704"
+)
+
 var (
-	// opStatements has the statements that unlock, or lock if nobody is in line. They return a
-	// row for each number: f, or a value for [parseToken].
+	// opStatements contains the statements of each lockOp. They return a row for each key: "f" if the
+	// try or unlock has failed. A successful try returns a value for [parseToken].
 	opStatements = [...]lockStatements{
 		opUnlock:          newLockStatements("unlock", "pg_advisory_unlock(key)"),
 		opUnlockShared:    newLockStatements("unlock_shared", "pg_advisory_unlock_shared(key)"),
@@ -43,7 +52,7 @@ var (
 	// setBlockParams passes the parameters of lockMode.block to lockMode.blockQuietly.
 	setBlockParams = &statement{"il_block_params", "SELECT left(set_config('interlock.key', $2, true) || " + setLockTimeout("$3", "$4") + ", 0)" + sessionGuard}
 
-	// becomeFirst takes the queue's lock for the session, if the transaction has got it. It then
+	// becomeFirst takes the queue lock for the session, unless another session holds it. It then
 	// sets the session's timeout, as ping does.
 	becomeFirst = &statement{"il_become_first", "SELECT CASE WHEN pg_try_advisory_lock($2::bigint) THEN '" + isFirst + "' || left(set_config($3, $4, false), 0) END" + sessionGuard}
 
@@ -51,12 +60,12 @@ var (
 	confirmIfFresh = &statement{"il_confirm_if_fresh", "SELECT CASE WHEN clock_timestamp() < now() + interval '" + millis(freshFor) + " ms' THEN '" +
 		isConfirmed + "' || left(set_config($2, $3, false), 0) END" + sessionGuard}
 
-	// ping sets after how many milliseconds of silence the server ends the session.
+	// ping sets after how many idle milliseconds the server closes the session.
 	ping = &statement{"il_ping", "SELECT set_config($2, $3, false)" + sessionGuard}
 
-	// holders returns a row for each session with advisory locks, with four fields: the
-	// database, the locks that may be its liveness key, those of the given locks that it has (E, S) or
-	// waits for (W), and its application_name.
+	// holders returns a row for each session with advisory locks. Its four fields are the database,
+	// the locks that may be the session's liveness key, the keys in $1 that the session holds (E, S)
+	// or waits for (W), and its application_name.
 	holders = &statement{"il_holders", `SELECT concat(database, '|', signs, '|', locks, '|',
 			CASE WHEN locks IS NOT NULL AND pid IS NOT NULL THEN (SELECT application_name FROM pg_stat_get_activity(s.pid)) END)
 		FROM (SELECT database, pid,
@@ -74,13 +83,13 @@ var (
 
 	// lockQuota returns how many locks a session may take before it asks again. All clients
 	// share the server's lock table, and their statements fail if it is full. So Lockers
-	// use at most half for locks. Labels count only beyond their own quarter, which those of
+	// use at most half for locks. Labels count only beyond their own quarter, which the labels of
 	// earlier releases can exceed.
 	lockQuota = &statement{"il_room", "SELECT least(one / 4 + $1::int, size / 2 - used + least(labels, size / 4))::text FROM " + tableUsage}
 )
 
 const (
-	passed      = "passed"    // the answer of an unlock if others were in line for the lock
+	passed      = "passed"    // the answer of handOff if waiters were queued for the lock
 	isFirst     = "first"     // the answer of becomeFirst
 	isConfirmed = "confirmed" // the answer of confirmIfFresh
 )
@@ -91,44 +100,52 @@ const (
 	tableEntries = "pg_lock_status() l WHERE NOT fastpath AND mode <> 'SIReadLock'"
 	locksInTable = "(SELECT count(*) FROM " + tableEntries + ")"
 
-	// tableUsage has one row, with the table's entries: for one session, in all, in use, and used by labels.
+	// tableUsage is one row of entry counts: for one session, in total, in use, and used by labels.
 	tableUsage = `(SELECT current_setting('max_locks_per_transaction')::int AS one,
 		current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int) AS size,
 		count(*) AS used, count(*) FILTER (WHERE l.locktype = 'advisory' AND ` + isLabel + `) AS labels FROM ` + tableEntries + `) u`
 
-	// labelRoom is how many more entries labels may take. They have a quarter of the table, and add
-	// nothing to one that is half full.
+	// labelRoom is how many more entries labels may take. They may fill a quarter of the table, but
+	// add nothing once the table is half full.
 	labelRoom = "(SELECT least(size / 4 - labels, size / 2 - used) FROM " + tableUsage + ")"
 )
 
-// try notes a refusal for holdersIfRefused.
+// try takes the lock key if it is free and no other session holds the queue lock next. It records a
+// refusal for holdersIfRefused.
 const try = "CASE WHEN CASE WHEN pg_try_advisory_xact_lock(next) THEN pg_try_advisory_lock(key) END THEN true " +
 	"ELSE set_config('interlock.refused', 't', true) IS NULL END"
 
+// unlockAllShared unlocks a shared lock repeatedly, until the session no longer holds it.
 const unlockAllShared = "(WITH RECURSIVE r (had) AS (SELECT true UNION ALL SELECT pg_advisory_unlock_shared(key) FROM r WHERE had) SELECT bool_or(had) FROM r)"
 
-// handOff looks at the queue before it unlocks: afterwards the next holder may have left it.
+// handOff unlocks key, and reports whether a waiter holds the queue lock next. It checks the queue
+// first, because after the unlock the next holder may already have left the queue.
 const handOff = "CASE WHEN pg_try_advisory_xact_lock_shared(next) THEN CASE WHEN pg_advisory_unlock(key) THEN 't' ELSE 'f' END " +
 	"WHEN pg_advisory_unlock(key) THEN '" + passed + "' ELSE 'f' END"
 
-// lockOp is an operation on a lock.
+// lockOp is an operation on a lock. A batch sends its operations in this order, so unlocks come first.
 type lockOp int
 
 const (
 	opUnlock lockOp = iota
 	opUnlockShared
 	opUnlockAllShared // however often the session has taken it
-	opLeaveShared     // only checks the session, for a reader whose count another needs
-	opHandOff         // unlocks, and reports whether others were in line
+	opLeaveShared     // only checks the session, because another reader still needs the count
+	opHandOff         // unlocks, and reports whether waiters were queued
 	opTry
 	opTryShared
 	opTryFenced // tries, with a token
 )
 
-// lockStatements has the statements of a lockOp for one lock and for many. The server needs half the
-// time for the first.
+// usesQueueKey reports whether the statements of op take the queue key as a parameter.
+func (op lockOp) usesQueueKey() bool { return op > opLeaveShared }
+
+// lockStatements contains the statements of a lockOp for one lock and for many. The server runs the
+// single-lock form in half the time.
 type lockStatements struct{ one, many *statement }
 
+// newLockStatements builds guarded statements from the expression do, in which "key" stands for the
+// key of the lock and "next" for the key of its queue lock.
 func newLockStatements(name, do string) lockStatements {
 	each := strings.NewReplacer("key", "$2::bigint", "next", "$3::bigint")
 	lists := "unnest($2::bigint[]) AS key"
@@ -141,14 +158,14 @@ func newLockStatements(name, do string) lockStatements {
 	}
 }
 
-// lockMode has the statements with which a waiter gets an exclusive or a shared lock.
+// lockMode contains the statements with which a waiter acquires an exclusive or a shared lock.
 //
 // The server may grant a lock at the very moment of the timeout, and report the timeout only
 // when it next checks for interrupts. A session-level lock would then stay behind. So a waiter
 // blocks for a transaction-level lock and calls pg_sleep, which checks for interrupts. The
 // next statement of the transaction takes the lock for the session.
 type lockMode struct {
-	block        *statement // takes the number and the two fields of a [timeout]
+	block        *statement // its parameters are the key and the two fields of a [timeout]
 	blockQuietly *statement // is slower, but catches the timeout, which the server would log as an error
 	take         *statement
 }
@@ -164,9 +181,10 @@ func newLockMode(suffix string) lockMode {
 	}
 }
 
-// takeSQL returns a statement that takes the lock $2 after the lock delay, and frees the
-// queue's lock $3. $4 and $5 are the arguments of sleepLockDelay. On a shared session ($6) it
-// gives up instead of sleeping.
+// takeSQL returns a statement that takes the lock $2 after the lock delay, frees the queue lock $3
+// and returns answer. $4 and $5 are the arguments of sleepLockDelay. The statement returns "f" if the
+// lock is not available. A shared session ($6) must not sleep, so there it also returns "f" if a
+// holder's session has ended.
 func takeSQL(suffix, answer string) string {
 	return `SELECT CASE WHEN NOT pg_try_advisory_xact_lock` + suffix + `($2::bigint) THEN 'f'
 		WHEN CASE WHEN $6::bool THEN ` + anyEnded("$4") + ` ELSE ` + sleepLockDelay("$4", "$5") + ` IS NULL END THEN 'f'
@@ -180,12 +198,14 @@ func setLockTimeout(limit, align string) string {
 
 // sleepLockDelay returns an expression that sleeps for the lock delay if the session of one
 // of the liveness keys has ended, and else for rest milliseconds.
-func sleepLockDelay(signs, rest string) string {
-	return "pg_sleep(CASE WHEN " + anyEnded(signs) + " THEN " + millis(lockDelay) + " ELSE " + rest + "::int END / 1000::float8)"
+func sleepLockDelay(livenessKeys, rest string) string {
+	return "pg_sleep(CASE WHEN " + anyEnded(livenessKeys) + " THEN " + millis(lockDelay) + " ELSE " + rest + "::int END / 1000::float8)"
 }
 
-func anyEnded(signs string) string {
-	return "EXISTS (SELECT FROM unnest(" + signs + "::bigint[]) AS sign WHERE pg_try_advisory_xact_lock_shared((sign >> 31)::int, (sign & 2147483647)::int))"
+// anyEnded returns a condition that is true if one of the liveness keys can be locked, which means
+// that its session has ended.
+func anyEnded(livenessKeys string) string {
+	return "EXISTS (SELECT FROM unnest(" + livenessKeys + "::bigint[]) AS sign WHERE pg_try_advisory_xact_lock_shared((sign >> 31)::int, (sign & 2147483647)::int))"
 }
 
 const thisDatabase = pgconnect.ThisDatabase
