@@ -22,11 +22,14 @@ type termination struct {
 	proxy *pgpool // nil until there has been a backend to terminate
 }
 
+// terminateBackend moves an ended session to sessionFreed once a primary reports that its locks are
+// freed, or once its TTL and one more second have passed. It gives up at Close.
 func (s *session) terminateBackend(keys string) {
 	defer close(s.terminated)
 	t := &termination{dead: s, keys: keys}
 	retry := backoff.Exponential{Min: 10 * time.Millisecond, Max: time.Second}
-	for expiry := driver.Now().Add(s.ttl + time.Second); !expiry.Reached(driver.Now()); {
+	expiry := driver.Now().Add(s.ttl + time.Second)
+	for !expiry.Reached(driver.Now()) {
 		if freed, err := t.try(); err == nil && freed {
 			break
 		}
@@ -39,8 +42,8 @@ func (s *session) terminateBackend(keys string) {
 	s.setState(sessionFreed)
 }
 
-// try chooses whom to ask. During a switchover no server may accept a new session, while
-// the former one still answers. It comes first only if it has just answered.
+// try chooses the server for tryOn. During a switchover no server may accept a new session, while
+// the former primary still answers. The former primary is asked first only if it has just answered.
 func (t *termination) try() (freed bool, err error) {
 	if errors.Is(t.dead.err(), errReadOnly) {
 		freed, err = t.tryFormerServer()
@@ -55,7 +58,8 @@ func (t *termination) try() (freed bool, err error) {
 	return freed, err
 }
 
-// tryFormerServer asks at the session's own address, even if that has become read-only or has left its name.
+// tryFormerServer asks at the session's own address, even if that server has become read-only or the
+// host name no longer resolves to it.
 func (t *termination) tryFormerServer() (freed bool, err error) {
 	ctx, cancel := context.WithTimeout(t.dead.st.life, requestTimeout)
 	defer cancel()
@@ -89,6 +93,8 @@ func (t *termination) tryCurrentServer() (freed bool, err error) {
 	return freed, err
 }
 
+// tryOn reports whether the dead session's locks are freed. If a backend still holds the session's
+// liveness key, tryOn terminates that backend, unless Pgpool-II would fail over.
 func (t *termination) tryOn(ctx context.Context, c querier) (freed bool, err error) {
 	rows, err := c.query(ctx, fmt.Sprintf(findBackend, t.dead.livenessKey, t.dead.pid, t.keys))
 	if err != nil || len(rows) == 0 {
@@ -118,11 +124,11 @@ const (
 		WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND objsubid = 2 AND classid::bigint << 31 | objid::bigint = %[1]d`
 
 	// findBackend takes a session's liveness key, process and locks. It returns how many locks remain,
-	// and the process that has the key, or 0. A standby does not know the locks of its primary, so its
-	// answer is never 0.
+	// and the process that holds the key, or 0. A standby does not know the locks of its primary, so
+	// its count is never 0.
 	//
-	// A session that ends frees its liveness key first. So the locks count too that its process
-	// still has, unless that process has another session's liveness key.
+	// A closing session frees its liveness key first. So the count includes the locks that its process
+	// still holds, unless that process holds another session's liveness key.
 	findBackend = `SELECT count(*) + pg_is_in_recovery()::int + (
 		SELECT CASE WHEN bool_or(objsubid = 2 AND mode = 'ExclusiveLock') THEN 0
 			ELSE count(*) FILTER (WHERE objsubid = 1 AND (classid::bigint << 32 | objid::bigint) IN (SELECT unnest('%[3]s'::bigint[]))) END

@@ -14,7 +14,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// sessionState says how far a session is on its way to its end. These are all the transitions:
+// sessionState is the stage of a session's life cycle. These are all the transitions:
 //
 //	from                   event                                             to
 //	sessionOpen            it is silent, unconfirmed or unused for too long  sessionDraining
@@ -22,22 +22,22 @@ import (
 //	any before the end     it fails or expires, or the primary changes       sessionEnded
 //	sessionDraining        its last user leaves, or Close                    sessionEnded
 //	sessionDraining        Close, while work may still run under a lock      sessionAbandoned
-//	sessionEnded           it had no locks, or the server has freed them     sessionFreed
+//	sessionEnded           it held no locks, or the server has freed them    sessionFreed
 type sessionState uint8
 
 const (
 	sessionOpen      sessionState = iota // the pool gives it to new users
-	sessionDraining                      // it serves only the users that it has
+	sessionDraining                      // it serves only its current users
 	sessionAbandoned                     // it is no longer pinged, and left to expire
-	sessionEnded                         // its locks are lost, but the server may still have them
+	sessionEnded                         // its locks are lost, but the server may not have freed them
 	sessionFreed                         // nothing is at the server
 )
 
 // session is one of the Locker's connections, with its locks.
 //
-// An advisory lock ends with its session. The server ends a session that has been silent for the
-// TTL (idle_session_timeout), and the Locker pings it, which makes the session a lease. It is not
-// a connection of the application's pool: a driver closes the connection of a cancelled
+// An advisory lock is freed when its session closes. The server closes a session that has been idle
+// for the TTL (idle_session_timeout), and the Locker pings it, which makes the session a lease. It
+// is not a connection of the application's pool: a driver closes the connection of a canceled
 // statement, which would free all its locks.
 type session struct {
 	poolEntry // belongs to the pool
@@ -51,8 +51,8 @@ type session struct {
 	server      string        // see serverID
 	pid         string        // of the server's process
 	maxQuota    int           // the largest quota that it keeps for longer than quotaMaxAge
-	mark        string        // the server's session is recognized by it: see markSetting
-	livenessKey int64         // others see by it that the session exists: it holds the advisory lock of these two 31-bit numbers
+	mark        string        // identifies the session at the server: see markSetting
+	livenessKey int64         // an advisory lock (two 31-bit numbers) that shows other clients that the session exists
 	writable    string        // follows each sessionGuard: see [pgconnect.Candidate]
 	conn        net.Conn      // the socket
 	done        chan struct{} // closed in sessionEnded
@@ -60,29 +60,29 @@ type session struct {
 
 	// These belong to the sender: see session_pipeline.go.
 	sender   chan struct{}   // a semaphore
-	out      *exchange       // the one that it writes
-	prepared map[string]bool // statements that the server knows; readLoop adds to it, while no sender can follow
+	out      *exchange       // the exchange that the sender is writing
+	prepared map[string]bool // statements that the server knows; readLoop adds to it while senders are kept waiting
 
 	// A probe has no sender, so a mutex keeps the pipeline and the socket in the same order.
 	writeMu sync.Mutex // is locked before mu
 	writer  io.Writer  // conn, or TLS over it
 
-	// Only the functions in brackets change these.
+	// Only the functions in parentheses change these fields.
 	mu           sync.Mutex
 	changed      signal                // wakes waitUntil
 	state        sessionState          // (advanceLocked)
 	cause        error                 // why it ended; nil until then (stopAs)
-	pipeline     []*exchange           // those without an answer, in order (send, probeIfUnanswered, finish)
+	pipeline     []*exchange           // the unanswered exchanges, in order (send, probeIfUnanswered, finish)
 	answered     uint64                // how many exchanges have left the pipeline (finish)
-	confirmed    driver.Instant        // when the last answered statement with a sessionGuard was sent (finish)
-	locks        map[int64]*claimState // the claims that are at the server, by number; readers of one lock are a chain (setPhase)
+	confirmed    driver.Instant        // the send time of the last answered statement with a sessionGuard (finish)
+	locks        map[int64]*claimState // the claims at the server, by key; readers form a linked list (setPhase)
 	blocked      []*claimState         // the claims in claimBlocked, in order (setPhase)
-	holders      int                   // the claims in claimHeld, without places (setPhase)
-	quota        int                   // how many locks it may take before it checks the server's lock table (setPhase, session_quota.go)
-	quotaChecked driver.Instant        // when it last checked that (session_quota.go)
+	holders      int                   // the number of claims in claimHeld, except queue places (setPhase)
+	quota        int                   // locks it may take before it checks the lock table (setPhase, reserveQuota)
+	quotaChecked driver.Instant        // when it last checked the server's lock table (reserveQuota)
 }
 
-// advanceLocked moves the session to a state, unless it is beyond that.
+// advanceLocked moves the session forward to a state, never backward, and wakes waitUntil.
 func (s *session) advanceLocked(to sessionState) {
 	s.state = max(s.state, to)
 	s.changed.notify()
@@ -101,7 +101,8 @@ func (s *session) isOpen() bool {
 	return s.state == sessionOpen
 }
 
-// waitUntil returns when ready is true, or ctx or the session ends. It calls ready with s.mu held.
+// waitUntil blocks until ready returns true. It fails if ctx is done first, or if the session has
+// ended. It calls ready with s.mu held.
 func (s *session) waitUntil(ctx context.Context, ready func() bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,10 +124,14 @@ func (s *session) waitUntil(ctx context.Context, ready func() bool) error {
 // await is waitUntil for a caller that gives up when the server is silent. It waits at least a tick,
 // since the answers may be about to arrive.
 func (s *session) await(ctx context.Context, ready func() bool) error {
-	began, isReady := driver.Now(), false
+	began := driver.Now()
+	isReady := false
 	err := s.waitUntil(ctx, func() bool {
 		isReady = ready()
-		return isReady || s.isSilentLocked() && !isRecent(began, s.tick())
+		if isReady {
+			return true
+		}
+		return s.isSilentLocked() && !isRecent(began, s.tick())
 	})
 	if err == nil && !isReady {
 		return fmt.Errorf("%w: %w", driver.ErrUnavailable, errTimeout)
@@ -147,7 +152,7 @@ func (s *session) age() time.Duration {
 	return driver.Now().Sub(s.confirmed)
 }
 
-// ending says how a session's connection ends.
+// ending says how a session's connection is closed.
 type ending uint8
 
 const (
@@ -156,10 +161,12 @@ const (
 	endedByServer               // the server has already freed the locks
 )
 
-// stop ends the session without a word to the server.
+// stop ends the session without notifying the server.
 func (s *session) stop(cause error) { s.stopAs(endAbruptly, cause) }
 
-// stopAs ends the session, once: it reports the locks as lost, and closes the connection.
+// stopAs ends the session; later calls do nothing. It tells the holders that their locks are lost
+// before it closes the connection, which lets the server grant those locks to other clients. If the
+// server may not have freed the locks, stopAs terminates the backend in the background.
 func (s *session) stopAs(how ending, cause error) {
 	s.mu.Lock()
 	if s.cause != nil {
@@ -188,10 +195,10 @@ func (s *session) stopAs(how ending, cause error) {
 	}
 	s.mu.Unlock()
 	close(s.done)
-	for _, cs := range lost { // before the connection is closed, so that nobody else has the locks yet
+	for _, cs := range lost {
 		cs.lost(fmt.Errorf("%w: %w", driver.ErrSessionEnded, cause))
 	}
-	if how == endCleanly { // only now, or readLoop would take the server's close for the cause
+	if how == endCleanly { // any earlier, readLoop would record the server's close as the cause
 		s.sendTerminate()
 	}
 	_ = s.conn.Close()
@@ -206,7 +213,8 @@ func (s *session) stopAs(how ending, cause error) {
 	}
 }
 
-// failClaims answers claims whose session has ended.
+// failClaims answers claims whose session has ended. It waits up to terminateWait for the server to
+// free the session's locks. The answer is Gone only in sessionFreed, and Unknown before.
 func (s *session) failClaims(ctx context.Context, claims []*driver.Claim) {
 	limit := time.NewTimer(terminateWait)
 	defer limit.Stop()
@@ -218,7 +226,8 @@ func (s *session) failClaims(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		cs := c.Data.(*claimState)
 		s.mu.Lock()
-		locksFreed, lost := s.state == sessionFreed, cs.phase == claimHeld
+		locksFreed := s.state == sessionFreed
+		lost := cs.phase == claimHeld
 		s.mu.Unlock()
 		switch {
 		case !locksFreed:
@@ -229,14 +238,14 @@ func (s *session) failClaims(ctx context.Context, claims []*driver.Claim) {
 			c.Data = nil
 		case lost:
 			c.Answer = driver.Answer{State: driver.Gone, Err: fmt.Errorf("%w: %w", driver.ErrSessionEnded, s.cause)}
-		default: // as far as is known, the claim had the lock until then
+		default: // as far as is known, the claim held the lock until its release
 			c.Answer = driver.Answer{State: driver.Gone}
 		}
 		cs.detach()
 	}
 }
 
-// end ends a session without locks, and tells the server if it can.
+// end closes a session that holds no locks. It notifies the server if the session is idle.
 func (s *session) end(cause error) {
 	noWait, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -248,7 +257,8 @@ func (s *session) end(cause error) {
 	s.stopAs(endCleanly, cause)
 }
 
-// hasLocks reports whether the session has a lock that its claim has not given up.
+// hasLocks reports whether the session holds a lock that its claim has not abandoned. Queue places
+// do not count.
 func (s *session) hasLocks() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

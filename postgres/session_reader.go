@@ -9,10 +9,10 @@ import (
 
 // A session takes its connection over from pgconn after the login, and uses pgx only to encode and
 // decode messages. pgconn closes a connection whose statement is interrupted, which would free all
-// its locks. It also serves one goroutine at a time, so nobody could send while another waits for
-// a reply, or for the server's message that it has ended an idle session.
+// its locks. It also serves one goroutine at a time, so no statement could be sent while a goroutine
+// waits for a reply, or for the server's message that it has closed an idle session.
 
-// readLoop is the only reader of the connection. It ends with the session.
+// readLoop is the only reader of the connection. At the first error it ends the session and returns.
 func (s *session) readLoop(server *pgproto3.Frontend) {
 	for {
 		m, err := server.Receive()
@@ -34,8 +34,11 @@ func (s *session) readLoop(server *pgproto3.Frontend) {
 // receive adds a message to the reply of the first exchange. An error ends the session.
 func (s *session) receive(m pgproto3.BackendMessage) error {
 	x := s.firstExchange()
-	if m, ok := m.(*pgproto3.ErrorResponse); ok && (x == nil || isFatal(m)) {
-		return pgconn.ErrorResponseToPgError(m)
+	if m, ok := m.(*pgproto3.ErrorResponse); ok {
+		unsolicited := x == nil
+		if unsolicited || isFatal(m) {
+			return pgconn.ErrorResponseToPgError(m)
+		}
 	}
 	if x == nil { // such as a notice
 		return nil
@@ -72,12 +75,13 @@ func (s *session) firstExchange() *exchange {
 	return s.pipeline[0]
 }
 
-// finish passes the first exchange to its handler, and removes it from the pipeline.
+// finish passes the first exchange to its handler, and removes it from the pipeline. If the reply
+// confirms the session, the lease counts from the time when the exchange was sent.
 func (s *session) finish(x *exchange) error {
 	if err := s.checkGuard(x); err != nil {
 		return err
 	}
-	if x.guarded && (x.err == nil || isCode(x.err, "55P03")) { // other errors may come from a pooler, whose server has gone
+	if x.confirmsSession() {
 		s.mu.Lock()
 		s.confirmed = x.sent
 		s.mu.Unlock()
@@ -86,7 +90,7 @@ func (s *session) finish(x *exchange) error {
 		x.onReply(s, x)
 	}
 	x.guarded = false
-	x.parsed = nil // after an error some were not prepared
+	x.parsed = nil // after an error, the remaining statements were not prepared
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pipeline = slices.Delete(s.pipeline, 0, 1)
@@ -95,15 +99,27 @@ func (s *session) finish(x *exchange) error {
 	return nil
 }
 
-// checkGuard returns an error if x has reached another client's session, a standby, or a read-only server.
+// confirmsSession reports whether a reply that has passed checkGuard proves that the session is
+// alive. It must answer a guarded statement with success or a lock timeout. Any other error may
+// come from a pooler that has lost its server.
+func (x *exchange) confirmsSession() bool {
+	if !x.guarded {
+		return false
+	}
+	return x.err == nil || isCode(x.err, lockNotAvailable)
+}
+
+// checkGuard returns an error if x has reached another client's session, a standby, or a read-only
+// server. There a guarded statement returns no rows, or has not been prepared. Every statement is
+// checked, because Pgpool-II may send each to a different server.
 func (s *session) checkGuard(x *exchange) error {
 	isRefused := func(st *statement) bool { return st.isGuarded() && len(x.rowsOf(st)) == 0 }
-	refused := x.err == nil && slices.ContainsFunc(x.asked, isRefused) // Pgpool-II may send each to another server
-	if !refused && !isCode(x.err, "26000") {                           // another client's session does not know our statements
+	refused := x.err == nil && slices.ContainsFunc(x.asked, isRefused)
+	if !refused && !isCode(x.err, invalidStatementName) {
 		return nil
 	}
-	s.st.poolerVerified.Store(false) // the pooler's mode has changed
-	if refused && s.writable != "" { // more likely; the next session checks the pooler
+	s.st.poolerVerified.Store(false) // the pooler's mode may have changed, so the next session checks it
+	if refused && s.writable != "" { // a read-only server is the more likely cause
 		return errReadOnly
 	}
 	return errPooler
