@@ -75,7 +75,9 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 	case <-e.w.done:
 	case <-ctx.Done():
 	}
-	c.Data, c.State, c.Left = e, driver.Queued, time.Duration(e.w.left.Load())
+	c.Data = e
+	c.State = driver.Queued
+	c.Left = time.Duration(e.w.left.Load())
 	before := c.Answer
 	e.resolve(c)
 	if cs, granted := c.Data.(*claimState); granted {
@@ -119,7 +121,8 @@ func (e *waitEntry) resolve(c *driver.Claim) bool {
 		c.Answer = driver.Answer{State: driver.Queued, Left: time.Duration(w.left.Load()), Holder: w.st.pool.holderOf(w.key).owner}
 	default:
 		c.Answer = driver.Answer{State: driver.Gone}
-		if w.entries = slices.DeleteFunc(w.entries, func(other *waitEntry) bool { return other == e }); len(w.entries) == 0 {
+		w.entries = slices.DeleteFunc(w.entries, func(other *waitEntry) bool { return other == e })
+		if len(w.entries) == 0 {
 			c.Answer = driver.Answer{Err: errUnanswered} // until the waiter has left the queue
 			select {
 			case w.vacated <- struct{}{}:
@@ -183,7 +186,7 @@ func (w *waiter) awaitLocalHolder(seen *holderHistory) bool {
 	return local && holder.livenessKey == 0
 }
 
-// tryOnce takes the lock if it is free and nobody is in line, which is cheaper than a stay in the queue.
+// tryOnce takes the lock if it is free and no waiter is queued, which is cheaper than a stay in the queue.
 func (w *waiter) tryOnce() bool {
 	s := w.st.pool.ready(w.ttl)
 	if s == nil {
@@ -194,14 +197,15 @@ func (w *waiter) tryOnce() bool {
 	cs.queueKey = queueKey(w.key)
 	ctx, cancel := context.WithTimeout(w.st.life, requestTimeout)
 	defer cancel()
-	if s.do(ctx, []*driver.Claim{try}); try.State == driver.Granted && w.finish(cs) {
+	s.do(ctx, []*driver.Claim{try})
+	if try.State == driver.Granted && w.finish(cs) {
 		return true
 	}
 	w.st.free(try)
 	return false
 }
 
-// isOver reports whether nobody needs the lock any more.
+// isOver reports whether all claims have left the waiter, or the store is closed.
 func (w *waiter) isOver() bool {
 	w.st.waiters.mu.Lock()
 	defer w.st.waiters.mu.Unlock()
@@ -209,27 +213,37 @@ func (w *waiter) isOver() bool {
 }
 
 // finish ends the wait. Unless won is nil, the claims take over that lock and its use of the
-// session. It does nothing and returns false if no claim can have the lock.
+// session. It does nothing and returns false if the wait is finished or the lock cannot be granted.
 func (w *waiter) finish(won *claimState) bool {
 	ws := &w.st.waiters
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if w.finished || won != nil && !w.grant(won) {
+	if w.finished {
 		return false
 	}
+	if won != nil {
+		granted := w.grant(won)
+		if !granted {
+			return false
+		}
+	}
 	delete(ws.active, w.request)
-	w.finished, w.entries = true, nil
+	w.finished = true
+	w.entries = nil
 	close(w.done)
 	return true
 }
 
+// grant transfers the lock won to one writer, or to all waiting readers. It returns false if no claim
+// is left or the session has ended. waiters.mu is held.
 func (w *waiter) grant(won *claimState) bool {
-	s, entries := won.s, w.entries
+	s := won.s
+	entries := w.entries
 	if len(entries) == 0 {
 		return false
 	}
 	if !w.shared {
-		entries = entries[:1] // two names can have one number
+		entries = entries[:1] // two names can hash to the same key
 	}
 	s.mu.Lock()
 	if s.cause != nil {
@@ -238,7 +252,10 @@ func (w *waiter) grant(won *claimState) bool {
 	}
 	for i, e := range entries {
 		e.hold = newClaimState(s, &e.claim)
-		e.hold.waited, e.hold.uncounted, e.hold.token, e.hold.standby = true, i > 0, won.token, won.standby
+		e.hold.waited = true
+		e.hold.uncounted = i > 0 // the server has counted the lock only once
+		e.hold.token = won.token
+		e.hold.standby = won.standby
 		e.hold.setPhase(claimHeld)
 	}
 	won.setPhase(claimGone)

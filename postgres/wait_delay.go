@@ -24,7 +24,7 @@ type lockState struct {
 	held, exclusive bool
 	awaited         bool          // a session blocks for the lock itself
 	livenessKeys    []int64       // of the holders that are Lockers
-	ttl             time.Duration // the longest of theirs
+	ttl             time.Duration // the longest TTL of those holders
 }
 
 // lookUp reads the state of locks. For this the server scans its whole lock table.
@@ -46,7 +46,8 @@ func parseLockTable(rows []string) lockTable {
 		var livenessKeys []int64
 		for pair := range strings.FieldsSeq(pairs) {
 			if livenessKey, err := strconv.ParseInt(pair, 10, 64); err == nil && isLivenessKey(database, livenessKey) {
-				livenessKeys, t.alive[livenessKey] = append(livenessKeys, livenessKey), true
+				livenessKeys = append(livenessKeys, livenessKey)
+				t.alive[livenessKey] = true
 			}
 		}
 		for entry := range strings.FieldsSeq(locks) {
@@ -55,8 +56,10 @@ func parseLockTable(rows []string) lockTable {
 			if mode := entry[0]; mode == 'W' {
 				state.awaited = true
 			} else {
-				state.held, state.exclusive = true, state.exclusive || mode == 'E'
-				state.livenessKeys, state.ttl = append(state.livenessKeys, livenessKeys...), max(state.ttl, ttlOfApplication(application))
+				state.held = true
+				state.exclusive = state.exclusive || mode == 'E'
+				state.livenessKeys = append(state.livenessKeys, livenessKeys...)
+				state.ttl = max(state.ttl, ttlOfApplication(application))
 			}
 			t.locks[key] = state
 		}
@@ -64,34 +67,38 @@ func parseLockTable(rows []string) lockTable {
 	return t
 }
 
-// holderHistory is what a waiter has seen of a lock's holders. It tells a release from the end of
-// a session, which both free the lock.
+// holderHistory is what a waiter has seen of a lock's holders. It distinguishes a release from the
+// end of a holder's session. Both free the lock, but only the latter requires the lock delay.
 type holderHistory struct {
 	began        driver.Instant // when the wait began
-	looked       bool
-	livenessKeys []int64        // of the holders at the last look
-	ended        driver.Instant // when one of their sessions was found to have ended
-	shared       bool           // they were readers
-	rivals       bool           // others block for the lock without taking the queue's lock
+	looked       bool           // there has been a lookup
+	livenessKeys []int64        // of the holders at the last lookup
+	ended        driver.Instant // when a holder's session was found to have ended
+	shared       bool           // the last lookup found no exclusive holder
+	rivals       bool           // other sessions block for the lock without taking the queue lock
 
 	holder    int64          // the liveness key of the last known holder
-	overtaken int            // how often that has changed
-	handOff   driver.Instant // when it last changed, or the waiter became first in line
-	free      driver.Instant // since when the lock has always been seen free
+	overtaken int            // how often the holder has changed
+	handOff   driver.Instant // when the holder last changed, or the waiter became first in line
+	free      driver.Instant // since when every lookup has found the lock free
 }
 
-// update records a new look at the lock. A writer that has got the lock since has observed
-// the lock delay itself. So has a reader that followed a writer, if it was queued before us.
+// update records a new lookup of the lock. If the session of a previous holder has ended, it starts
+// the lock delay, unless a new holder has already observed that delay. A writer counts as such a
+// holder. So does a reader that followed a writer, if this waiter was queued behind that reader.
 func (h *holderHistory) update(t lockTable, key int64, behind bool) lockState {
 	state := t.locks[key]
-	// A session that is ending has lost its liveness key, but may still have the lock.
-	succeeded := len(state.livenessKeys) > 0 && (state.exclusive || behind && !h.shared)
-	if h.anyEnded(t) && !succeeded {
+	// A session that is closing has lost its liveness key, but may still hold the lock.
+	hasLiveHolder := len(state.livenessKeys) > 0
+	followedWriter := behind && !h.shared
+	delayObserved := hasLiveHolder && (state.exclusive || followedWriter)
+	if h.anyEnded(t) && !delayObserved {
 		h.ended = driver.Now()
 	}
-	if len(state.livenessKeys) > 0 && !slices.Contains(state.livenessKeys, h.holder) {
+	if hasLiveHolder && !slices.Contains(state.livenessKeys, h.holder) {
 		if h.holder != 0 {
-			h.overtaken, h.handOff = h.overtaken+1, driver.Now()
+			h.overtaken++
+			h.handOff = driver.Now()
 		}
 		h.holder = state.livenessKeys[0]
 	}
@@ -100,7 +107,10 @@ func (h *holderHistory) update(t lockTable, key int64, behind bool) lockState {
 	} else if h.free.IsZero() {
 		h.free = driver.Now()
 	}
-	h.looked, h.livenessKeys, h.shared, h.rivals = true, state.livenessKeys, !state.exclusive, state.awaited
+	h.looked = true
+	h.livenessKeys = state.livenessKeys
+	h.shared = !state.exclusive
+	h.rivals = state.awaited
 	return state
 }
 
@@ -109,8 +119,9 @@ func (h *holderHistory) anyEnded(t lockTable) bool {
 	return slices.ContainsFunc(h.livenessKeys, func(livenessKey int64) bool { return !t.alive[livenessKey] })
 }
 
-// isStalled reports whether the first in line leaves a free lock unused, so that others may pass it.
-// If it polls and was stopped, its session lasts for the whole TTL.
+// isStalled reports whether the first in line has left a free lock unused for waiterTimeout, so that
+// other waiters may overtake it. A polling waiter whose process is stopped would otherwise block the
+// queue for its whole TTL.
 func (h *holderHistory) isStalled() bool { return !h.free.IsZero() && !isRecent(h.free, waiterTimeout) }
 
 func (h *holderHistory) sinceHandOff() time.Duration {

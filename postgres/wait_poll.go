@@ -150,7 +150,8 @@ func (p *poller) pause() time.Duration {
 // handle acts on the result of a round, and reports whether the wait is over. After an error,
 // the claims' own try reports it.
 func (p *poller) handle(r *round, try *driver.Claim) bool {
-	p.hurry, p.yields = false, false
+	p.hurry = false
+	p.yields = false
 	granted := try != nil && try.State == driver.Granted
 	switch {
 	case r.err != nil, try != nil && try.Err != nil:
@@ -164,7 +165,9 @@ func (p *poller) handle(r *round, try *driver.Claim) bool {
 	case granted && !try.Data.(*claimState).place:
 		return p.accept(try, r.table)
 	case granted:
-		p.place, p.hurry, p.seen.handOff = try, true, driver.Now()
+		p.place = try
+		p.hurry = true
+		p.seen.handOff = driver.Now()
 	}
 	if !r.looked {
 		return false
@@ -172,7 +175,10 @@ func (p *poller) handle(r *round, try *driver.Claim) bool {
 	state := p.seen.update(r.table, p.key, false)
 	p.looked = driver.Now()
 	p.recordLeft(state)
-	if try == nil && p.place == nil && p.seen.delay() == 0 && (!state.held || p.shared && !state.exclusive && !state.awaited) {
+	onlyWatching := try == nil && p.place == nil
+	canJoinReaders := p.shared && !state.exclusive && !state.awaited
+	available := !state.held || canJoinReaders
+	if onlyWatching && p.seen.delay() == 0 && available {
 		return true
 	}
 	if p.isShutOut(state.awaited, r.table.locks[queueKey(p.key)].awaited) {
@@ -181,7 +187,8 @@ func (p *poller) handle(r *round, try *driver.Claim) bool {
 	return false
 }
 
-// accept passes a lock on to the claims, unless the lock delay applies.
+// accept grants a lock to the claims, and reports whether the wait is over. If a previous holder's
+// session has ended, it frees the lock instead and starts the lock delay.
 func (p *poller) accept(won *driver.Claim, table lockTable) bool {
 	if p.seen.anyEnded(table) {
 		p.seen.update(lockTable{}, p.key, false)
@@ -203,14 +210,22 @@ func (p *poller) leavePlace() {
 // isShutOut reports whether the waiter cannot get its turn by tries. A block that is over within
 // one slice does not count, or waiters that borrow would make each other borrow.
 func (p *poller) isShutOut(lockAwaited, queueAwaited bool) bool {
+	first := p.place != nil
+	queueContended := queueAwaited && !first
 	switch {
-	case !lockAwaited && (!queueAwaited || p.place != nil):
+	case !lockAwaited && !queueContended:
 		p.blocked = driver.Instant{}
 		return false
 	case p.blocked.IsZero():
 		p.blocked = driver.Now()
 	}
-	return !isRecent(p.blocked, quickWait+borrowSlice) && (p.place != nil || p.seen.overtaken > 1 && p.seen.sinceHandOff() < borrowFor)
+	if isRecent(p.blocked, quickWait+borrowSlice) {
+		return false
+	}
+	if first {
+		return true
+	}
+	return p.seen.overtaken > 1 && p.seen.sinceHandOff() < borrowFor
 }
 
 // borrow blocks on the shared session for a moment. It may get the lock, or the first place.
@@ -230,7 +245,9 @@ func (p *poller) borrow() {
 	defer cancel()
 	place, err := await.Call(ctx, func() (*driver.Claim, error) { a.run(); return a.place, nil }, p.st.free)
 	if err == nil {
-		*p.seen, p.place, p.hurry = seen, place, true
+		*p.seen = seen
+		p.place = place
+		p.hurry = true
 	}
 }
 
