@@ -12,6 +12,9 @@ import (
 	"github.com/interlock-go/lock/internal/base/await"
 )
 
+// A fencing token is the position (LSN) of a WAL record that the session writes after it has taken
+// the lock. The next holder writes its record later, so its token is greater.
+
 const (
 	// emitLSN writes a WAL record and returns its LSN. The commit flushes it.
 	emitLSN = "pg_logical_emit_message(true, 'interlock', set_config('synchronous_commit', 'local', true))::text"
@@ -20,8 +23,8 @@ const (
 	emitToken = emitLSN + " || CASE current_setting('synchronous_standby_names', true) WHEN '' THEN '' ELSE ' standby' END"
 
 	// emitVerifiedLSN replaces emitLSN on Amazon Aurora, which is reported to return an unrelated
-	// LSN at times. One between the insert positions before and after the call is greater than
-	// every token verified earlier.
+	// LSN at times. It accepts only an LSN between the insert positions before and after the call,
+	// which is greater than every token verified earlier.
 	emitVerifiedLSN = "CASE WHEN pg_current_wal_insert_lsn() >= set_config('interlock.lsn', " + emitLSN + ", true)::pg_lsn THEN '" + badLSN +
 		"' WHEN current_setting('interlock.lsn')::pg_lsn > pg_current_wal_insert_lsn() THEN '" + badLSN + "' ELSE current_setting('interlock.lsn') END"
 	badLSN = "unordered"
@@ -36,35 +39,38 @@ const (
 
 var errBadLSN = fmt.Errorf("%w: pg_logical_emit_message returned an LSN outside the current WAL position, which is unsafe as a fencing token", driver.ErrUnsupported)
 
-// parseToken reads the answer of a statement that took a lock: "t", or with a token the
-// position in the WAL, such as "16/B374D848", and whether a synchronous standby
-// must have it.
+// parseToken parses the answer of a statement that took a lock: "t" if no token was requested, or
+// else an LSN such as "16/B374D848", which becomes a positive token. standby reports whether the
+// token must still be replicated to a synchronous standby.
 func parseToken(answer string) (token int64, standby bool, err error) {
 	if answer == "t" {
 		return 0, false, nil
 	}
-	lsn, more, _ := strings.Cut(answer, " ")
+	lsn, suffix, _ := strings.Cut(answer, " ")
 	if lsn == badLSN {
 		return 0, false, errBadLSN
 	}
-	high, low, ok := strings.Cut(lsn, "/")
-	h, err1 := strconv.ParseUint(high, 16, 31)
-	l, err2 := strconv.ParseUint(low, 16, 32)
-	if err := errors.Join(err1, err2); !ok || err != nil || h|l == 0 {
+	highHex, lowHex, hasSlash := strings.Cut(lsn, "/")
+	high, highErr := strconv.ParseUint(highHex, 16, 31) // 31 bits keep the token positive
+	low, lowErr := strconv.ParseUint(lowHex, 16, 32)
+	wellFormed := errors.Join(highErr, lowErr) == nil && hasSlash
+	token = int64(high<<32 | low)
+	if !wellFormed || token == 0 {
 		return 0, false, fmt.Errorf("unexpected reply: invalid LSN %q", lsn)
 	}
-	return int64(h<<32 | l), more != "", nil
+	return token, suffix != "", nil
 }
 
 // timeline is the SQL expression for the timeline of the WAL, in hexadecimal.
 const timeline = "left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 
-// observeServer records a new session's server, and warns if the timeline has changed. The WAL of a new primary may lack what
-// the old one had confirmed, and then tokens go backwards.
+// observeServer records a new session's server, and warns if the timeline has changed. The WAL of a
+// new primary may lack records that the old primary had confirmed, and then tokens go backwards.
 func (st *store) observeServer(server, timeline string) {
 	st.mu.Lock()
 	was := st.timeline
-	st.server, st.timeline = server, timeline
+	st.server = server
+	st.timeline = timeline
 	st.mu.Unlock()
 	if was == "" || was == timeline {
 		return

@@ -15,7 +15,7 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
-// standby finds out whether the synchronous standby has everything in the WAL.
+// standby finds out whether the WAL has been replicated to the synchronous standby.
 // It does that with a commit that waits for the standby. The commit hangs while the
 // standby does not answer, so it needs its own connection: on a session with locks it
 // would delay their confirmation.
@@ -44,11 +44,13 @@ const unlockGrace = 25 * time.Millisecond
 
 var errStandby = fmt.Errorf("%w: timeout replicating the fencing token to the synchronous standby", driver.ErrUnavailable)
 
-// awaitTokens waits until the standby has the tokens of claims. If it does not answer, secure
-// releases their locks, so that they do not block others for long. The claims are on one
-// session.
+// awaitTokens waits until the tokens of granted claims have reached the standby. If that is not
+// confirmed, it withdraws the grants and releases the locks, so that they do not block other claims
+// for long. The claims are on one session.
 func (y *standby) awaitTokens(ctx context.Context, claims []*driver.Claim) {
-	claims = slices.DeleteFunc(claims, func(c *driver.Claim) bool { return c.State != driver.Granted || !c.Data.(*claimState).standby })
+	claims = slices.DeleteFunc(claims, func(c *driver.Claim) bool {
+		return c.State != driver.Granted || !c.Data.(*claimState).standby
+	})
 	if len(claims) == 0 {
 		return
 	}
@@ -58,7 +60,8 @@ func (y *standby) awaitTokens(ctx context.Context, claims []*driver.Claim) {
 	for i, c := range claims {
 		c.Data.(*claimState).standby = err != nil
 		f := *c
-		f.Op, f.Keep = driver.Free, 0
+		f.Op = driver.Free
+		f.Keep = 0
 		free[i] = &f
 	}
 	if err == nil {
@@ -85,7 +88,7 @@ func (y *standby) isDown() bool {
 	return true
 }
 
-// confirm returns nil once the standby has everything that was in the WAL of s's server
+// confirm returns nil once the standby has received everything that was in the WAL of s's server
 // at the time of the call.
 func (y *standby) confirm(ctx context.Context, s *session) error {
 	limit := time.NewTimer(min(max(s.ttl/10, time.Second), s.ttl/3))
@@ -137,14 +140,14 @@ func (y *standby) commitLoop() {
 	}
 }
 
-// commit writes into the WAL, waits until the standby has it, and returns the serverID.
+// commit writes a WAL record, waits until it has reached the standby, and returns the serverID.
 // The timeline would not do: Neon keeps it over a restart that loses unconfirmed WAL.
 func (y *standby) commit() (string, error) {
 	ctx, cancel := context.WithTimeout(y.st.life, requestTimeout)
 	defer cancel()
 	for {
-		kept := y.conn != nil && !y.conn.IsClosed()
-		if !kept {
+		reused := y.conn != nil && !y.conn.IsClosed()
+		if !reused {
 			conn, err := y.st.connector.Connect(ctx, y.options())
 			if err != nil {
 				return "", classifyConnectError(ctx, err)
@@ -154,26 +157,34 @@ func (y *standby) commit() (string, error) {
 		y.waitCanceled = false
 		row, err := pgconnect.QueryRow(ctx, y.conn, "SELECT "+serverID+`, set_config('client_min_messages', 'warning', true),
 			pg_logical_emit_message(true, 'interlock', set_config('synchronous_commit', 'on', true))`)
-		switch {
-		case ctx.Err() != nil || err == nil && y.waitCanceled:
+		unconfirmed := err == nil && y.waitCanceled
+		if ctx.Err() != nil || unconfirmed {
 			return "", errStandby
-		case err == nil && (!kept || string(row[0]) == y.st.latestServer()):
-			return string(row[0]), nil
-		case err != nil && (!kept || !y.conn.IsClosed()):
-			return "", classifyError(err)
 		}
-		_ = y.conn.Close(ctx) // it broke while unused, or leads to another server than the sessions
+		if err == nil {
+			onOtherServer := reused && string(row[0]) != y.st.latestServer()
+			if !onOtherServer {
+				return string(row[0]), nil
+			}
+		} else {
+			brokeWhileIdle := reused && y.conn.IsClosed()
+			if !brokeWhileIdle {
+				return "", classifyError(err)
+			}
+		}
+		_ = y.conn.Close(ctx) // retry on a new connection
 	}
 }
 
 // options allows cancel requests: of all statements that pgx sends, only this commit may wait for long.
 func (y *standby) options() pgconnect.Options {
 	o := queryOptions()
-	o.AllowCancel, o.OnNotice = true, y.notice
+	o.AllowCancel = true
+	o.OnNotice = y.notice
 	return o
 }
 
-// notice handles the server's warning that somebody cancelled the wait for the standby,
+// notice handles the server's warning that the wait for the standby was canceled,
 // though the commit is done. Other notices do not matter.
 func (y *standby) notice(_ *pgconn.PgConn, n *pgconn.Notice) {
 	if n.Routine == "SyncRepWaitForLSN" || n.Routine == "" {
@@ -186,7 +197,8 @@ func (y *standby) closeIfIdle(d time.Duration) {
 	y.mu.Lock()
 	var conn *pgconn.PgConn
 	if !y.running && !isRecent(y.used, d) {
-		conn, y.conn = y.conn, nil
+		conn = y.conn
+		y.conn = nil
 	}
 	y.mu.Unlock()
 	if conn != nil {
