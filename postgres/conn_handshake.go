@@ -28,7 +28,8 @@ type pendingSession struct {
 	timeline string // of the WAL, in hexadecimal
 }
 
-// handshake finds out what the server is and can do.
+// handshake records the server's identity and capabilities. It refuses a standby, whose advisory
+// locks the primary does not see.
 func (s *pendingSession) handshake(ctx context.Context) error {
 	if err := checkProduct(s.pg.ParameterStatus); err != nil {
 		return err
@@ -56,14 +57,17 @@ func (s *pendingSession) handshake(ctx context.Context) error {
 		s.caps.fencing = driver.FencingDurable
 	}
 	s.caps.verifyLSN = string(row[7]) == "t"
-	s.pid, s.timeline = string(row[2]), string(row[3])
+	s.pid = string(row[2])
+	s.timeline = string(row[3])
 	s.pooled = s.pid != strconv.FormatUint(uint64(s.pg.PID()), 10) // a pooler does not tell the real process id
-	s.server, s.livenessKey = string(row[5]), newLivenessKey(string(row[4]))
+	s.server = string(row[5])
+	s.livenessKey = newLivenessKey(string(row[4]))
 	s.maxQuota, _ = strconv.Atoi(string(row[6]))
 	return nil
 }
 
-// configure marks a new connection as the Locker's session, and sets its timeouts.
+// configure marks a new connection as the Locker's session, takes its liveness key and sets its
+// timeouts. It refuses a session that is already marked, or that a proxy has routed to a standby.
 func (s *pendingSession) configure(ctx context.Context) error {
 	// A proxy may send this statement to another server than the handshake: see conn_pgpool.go.
 	const mark = `SELECT CASE WHEN NOT pg_is_in_recovery() THEN set_config('%s', '%s', false) || pg_advisory_lock(%d, %d)::text END
@@ -100,7 +104,8 @@ func (s *pendingSession) configure(ctx context.Context) error {
 	for _, m := range more {
 		s.confirmed = driver.Now() // the timeout counts from here
 		_, err = pgconnect.QueryRow(ctx, s.pg, set+m)
-		if s.caps.idleTimeout = err == nil && m != ""; !isServerError(err) {
+		s.caps.idleTimeout = err == nil && m != ""
+		if !isServerError(err) {
 			break
 		}
 	}

@@ -13,9 +13,9 @@ import (
 // Pgpool-II keeps a session for each client, but differs from other poolers in two ways:
 //
 //   - It may send a SELECT to a standby, which has advisory locks of its own. So configure never
-//     marks a standby's session, and sessionGuard then keeps every lock from it.
-//   - It may take a terminated backend for a shutdown, and detach the primary. So the store calls
-//     detectPgpool before it terminates one.
+//     marks a standby's session, and sessionGuard then takes no lock there.
+//   - It may mistake a terminated backend for a shutdown, and detach the primary. So the store calls
+//     detectPgpool before it terminates a backend.
 
 const (
 	allowTermination = "set failover_on_backend_shutdown = off in pgpool.conf (Pgpool-II 4.3 or newer)"
@@ -30,11 +30,12 @@ var (
 // pgpool is the result of detectPgpool.
 type pgpool struct {
 	found     bool
-	failsOver bool // when a backend of the primary is terminated
+	failsOver bool // it detaches the primary when one of the primary's backends is terminated
 }
 
-// detectPgpool leaves a syntax error in the server's log if c passes through another proxy, or a
-// Unix socket. So it is not part of the handshake.
+// detectPgpool reports whether c passes through Pgpool-II, and whether terminating a backend would
+// cause a failover. Through any other proxy or a Unix socket, it leaves a syntax error in the
+// server's log. So it is not part of the handshake.
 func detectPgpool(ctx context.Context, c querier) (pgpool, error) {
 	if direct, err := isDirect(ctx, c); direct || err != nil {
 		return pgpool{}, err

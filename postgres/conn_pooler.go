@@ -13,7 +13,7 @@ import (
 
 var errPooler = fmt.Errorf("%w: advisory locks need a pooler in session mode with a reset query, which sends them all to the primary: set pool_mode=session and server_reset_query, connect directly, or keep locks in a table with postgres+table://", driver.ErrUnsupported)
 
-// markSetting is a setting of the server's session with the Locker's mark. Each statement
+// markSetting is the setting in which the server's session stores session.mark. Each statement
 // that a lock depends on checks the mark, so on another client's session it does nothing.
 const markSetting = "interlock.session"
 
@@ -21,7 +21,7 @@ const markSetting = "interlock.session"
 // client's session the statement returns no rows.
 //
 // The first condition is always true, and the planner removes it. Pgpool-II chooses a server by a
-// statement's functions, and so sends this one where it has sent configure's lock.
+// statement's functions, and so sends a guarded statement where it has sent configure's lock.
 const sessionGuard = " WHERE pg_advisory_lock(NULL) IS NULL AND current_setting('" + markSetting + "', true) = $1"
 
 // backendID identifies a server process: by its id, which may be reused, and its start time.
@@ -29,54 +29,55 @@ const backendID = "pid || ' ' || extract(epoch FROM backend_start)"
 
 const (
 	// resetTimeout is how long a pooler and the server may take to free the locks of a
-	// client that has gone.
+	// client that has disconnected.
 	resetTimeout = 3 * time.Second
 
-	// A lock may also be gone by chance: a pooler closes old server connections, and
-	// other clients reset theirs. So the check is repeated until it has enough proof.
-	// That the server connection was reset counts more than that it ended.
+	// A probe's lock may also be freed by chance: a pooler closes old server connections, and other
+	// clients reset theirs. So probes are repeated until their scores add up to requiredScore.
 	requiredScore  = 8
-	resetScore     = 4
-	exitScore      = 1
-	affinityChecks = 4 // checks while the client is still connected
+	resetScore     = 4 // the server connection was reset, which is the stronger evidence
+	exitScore      = 1 // the server connection was closed
+	affinityChecks = 4 // how often a probe checks, while connected, that its backend holds the lock
 )
 
-// configurePooled configures a session. Unless that is proven, it first checks that a lock ends
-// with the connection that took it, and not earlier. That is so only if the pooler keeps a
-// session for each client. The check gives up s, and another session is returned.
+// configurePooled configures a session behind a pooler. Unless the pooler is already verified, it
+// first checks that a lock is freed when its connection closes, and not earlier. That is so only if
+// the pooler keeps a session for each client. The check closes s, and a new session is returned.
 func (st *store) configurePooled(ctx context.Context, s *pendingSession) (*pendingSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout+2*requestTimeout)
 	defer cancel()
-	has := 0
-	for has < requiredScore && !st.poolerVerified.Load() {
+	score := 0
+	for score < requiredScore && !st.poolerVerified.Load() {
 		next, reset, err := st.probePooler(ctx, s)
 		_ = s.conn.Close()
 		if err != nil {
 			return nil, err
 		}
 		s = next
-		if !s.pooled { // Pgpool-II tells the real process id only at times; dialSession has configured it
+		if !s.pooled { // Pgpool-II sometimes reports the real process id; dialSession has then configured s
 			return s, nil
 		}
 		if reset {
-			has += resetScore
+			score += resetScore
 		} else {
-			has += exitScore
+			score += exitScore
 		}
 	}
 	err := s.configure(ctx)
 	if err != nil {
 		_ = s.conn.Close()
+		st.poolerVerified.Store(false)
+		return s, err
 	}
-	if err != nil || has >= requiredScore {
-		st.poolerVerified.Store(err == nil)
+	if score >= requiredScore {
+		st.poolerVerified.Store(true)
 	}
-	return s, err
+	return s, nil
 }
 
-// probePooler takes a lock on s, closes s, and returns another session once the lock is
-// gone. reset reports whether the server's process still exists, so that the pooler has
-// reset it.
+// probePooler takes a random lock on s, closes s, and returns a new session once the lock is freed.
+// It returns errPooler if a statement of s reaches a backend that does not hold the lock, or if the
+// lock outlives s. reset reports whether the backend still exists, so that the pooler has reset it.
 func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pendingSession, reset bool, err error) {
 	key := strconv.FormatInt(rand.Int64(), 10)
 	locked := fmt.Sprintf(`FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1
@@ -88,7 +89,7 @@ func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pend
 	if len(row) != 2 {
 		return nil, false, errPooler
 	}
-	server := string(row[0])
+	backend := string(row[0])
 	for range affinityChecks {
 		row, err := pgconnect.QueryRow(ctx, s.pg, "SELECT count(*) "+locked+" AND pid = pg_backend_pid()")
 		if err != nil {
@@ -105,21 +106,36 @@ func (st *store) probePooler(ctx context.Context, s *pendingSession) (next *pend
 	if err != nil {
 		return nil, false, err
 	}
-	for left := driver.Now(); err == nil; time.Sleep(5 * time.Millisecond) {
-		row, err = pgconnect.QueryRow(ctx, next.pg, "SELECT CASE WHEN pid = pg_backend_pid() THEN pg_advisory_unlock("+key+") END "+locked)
-		if err == nil && len(row) == 0 {
-			break
-		}
-		if err == nil && (row[0] != nil || driver.Now().Sub(left) > resetTimeout) {
-			err = errPooler
-		}
-	}
+	err = next.awaitProbeFreed(ctx, key, locked)
 	if err == nil {
-		row, err = pgconnect.QueryRow(ctx, next.pg, "SELECT count(*) FROM pg_stat_activity WHERE "+backendID+" = '"+server+"'")
+		row, err = pgconnect.QueryRow(ctx, next.pg, "SELECT count(*) FROM pg_stat_activity WHERE "+backendID+" = '"+backend+"'")
 	}
 	if err != nil {
 		_ = next.conn.Close()
 		return nil, false, err
 	}
-	return next, len(row) == 1 && string(row[0]) != "0", nil
+	reset = len(row) == 1 && string(row[0]) != "0"
+	return next, reset, nil
+}
+
+// awaitProbeFreed polls until the lock key, which the FROM clause locked selects, is freed. It returns
+// errPooler after resetTimeout, or if s has inherited the lock, which it then unlocks.
+func (s *pendingSession) awaitProbeFreed(ctx context.Context, key, locked string) error {
+	began := driver.Now()
+	for {
+		row, err := pgconnect.QueryRow(ctx, s.pg, "SELECT CASE WHEN pid = pg_backend_pid() THEN pg_advisory_unlock("+key+") END "+locked)
+		if err == nil {
+			if len(row) == 0 {
+				return nil
+			}
+			inherited := row[0] != nil
+			if inherited || driver.Now().Sub(began) > resetTimeout {
+				err = errPooler
+			}
+		}
+		time.Sleep(5 * time.Millisecond)
+		if err != nil {
+			return err
+		}
+	}
 }

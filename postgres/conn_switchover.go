@@ -16,7 +16,7 @@ import (
 )
 
 // After a switchover the old primary may stay up. New processes then take locks at the new
-// one, so running processes must leave the old one although their sessions still work.
+// primary, so running processes must leave the old primary although their sessions still work.
 
 // probeInterval is the longest pause between two checks of where a new connection leads.
 const probeInterval = 10 * time.Second
@@ -29,7 +29,8 @@ var (
 	errReadOnly = fmt.Errorf("%w: server became read-only (switchover)", driver.ErrUnavailable)
 )
 
-// switchoverLoop runs until Close. It opens no connection while the store has no session.
+// switchoverLoop probes for a new primary until Close. It opens no connection while the store has no
+// session.
 func (st *store) switchoverLoop() {
 	for {
 		select {
@@ -45,8 +46,9 @@ func (st *store) switchoverLoop() {
 }
 
 // probe connects as a new process would, and ends the sessions if that leads to another server.
-// A new address alone proves nothing, since one server may have many. But if the name has moved
-// to a server that refuses to say which it is, others may get the same locks there.
+// A new address alone proves nothing, since one server may have many. But if the host name has moved
+// to a server that refuses the probe, other clients may acquire the same locks there, so probe ends
+// the sessions in that case too.
 func (st *store) probe() {
 	sessions := st.pool.all()
 	var server string
@@ -58,19 +60,21 @@ func (st *store) probe() {
 	conn, err := st.connector.ConnectInOrder(st.life, o)
 	if err == nil {
 		stopUnlessOn(server, sessions)
-		st.pool.measureRoom(st.life, conn, slices.ContainsFunc(sessions, func(s *session) bool { return s.pooled }))
+		pooled := slices.ContainsFunc(sessions, func(s *session) bool { return s.pooled })
+		st.pool.measureRoom(st.life, conn, pooled)
 		pgconnect.Close(conn)
 	} else if isOutOfConnections(err) || errclass.PermanentInPostgres(err) {
 		st.stopIfMoved(sessions)
 	}
 }
 
-// stopIfMoved ends the sessions whose address has left its name. If the last lookup was the first
-// without that address, it waits for the dialer's decision.
+// stopIfMoved ends the sessions whose host name no longer resolves to their address. If the last DNS
+// lookup was the first without that address, it waits for the dialer's decision.
 func (st *store) stopIfMoved(sessions []*session) {
 	ctx, cancel := context.WithTimeout(st.life, 2*dialer.LeaveAfter)
 	defer cancel()
-	for ticks := time.Tick(dialer.LeaveAfter / 20); len(sessions) > 0; {
+	ticks := time.Tick(dialer.LeaveAfter / 20)
+	for len(sessions) > 0 {
 		for _, s := range sessions {
 			if dialer.Moved(s.conn) {
 				s.stop(errMoved)
@@ -97,6 +101,7 @@ func primaryID(ctx context.Context, c *pgconn.PgConn) (string, error) {
 	return string(row[0]), nil
 }
 
+// stopUnlessOn ends the sessions whose serverID differs from server.
 func stopUnlessOn(server string, sessions []*session) {
 	for _, s := range sessions {
 		if s.server != server {
