@@ -9,17 +9,17 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// clocks compares the servers' clocks with each other and with ours, to find one that has
-// jumped: that ends locks early. If all seem to jump alike, our own clock stood still, as
-// that of a paused machine does.
+// clocks compares the servers' clocks with each other and with ours, to find a clock that has
+// jumped, which makes locks expire early. If all servers seem to jump alike, our own clock stood
+// still, as it does while the machine is paused.
 type clocks struct {
 	quorum int
 	maxTTL time.Duration
 	base   driver.Instant
 
 	mu      sync.Mutex
-	servers []clock // each against the majority's
-	ours    clock   // the majority's against ours
+	servers []clock // each server's clock against the majority's
+	ours    clock   // the majority's clock against ours
 }
 
 // clock says how far one clock is ahead of another.
@@ -29,15 +29,15 @@ type clock struct {
 	doubt  time.Duration  // the greatest error of a reference since then: see settle
 	at     driver.Instant // when it was measured; zero for never
 	until  driver.Instant // a server has no vote before this
-	skewed bool           // nor while it is far from a majority that agrees
+	skewed bool           // the clock is far from a majority that agrees, so the server has no vote
 }
 
 const (
-	// clocksApart is how far a server's clock may be from those of a majority. At the first look,
-	// nobody can say whether one that is further has just jumped.
+	// clocksApart is how far a server's clock may be from the clocks of a majority. The first
+	// comparison cannot tell whether a clock that is further away has just jumped.
 	clocksApart = 500 * time.Millisecond
 	// A clock may move against another by clockSlack, and by one part in clockDrift of the
-	// time since the last look. That allows for delays on a busy machine.
+	// time since the last measurement. That allows for delays on a busy machine.
 	clockSlack = 10 * time.Millisecond
 	clockDrift = 1000
 )
@@ -54,14 +54,21 @@ func (c *clock) slack(now driver.Instant) time.Duration {
 	return c.fuzz + c.doubt + clockSlack + min(now.Sub(c.at)/clockDrift, clocksApart/2)
 }
 
-// see stores a measurement, unless the one before is more precise and agrees with it.
+// see stores a measurement, unless the stored measurement is more precise and agrees with it.
 func (c *clock) see(ahead, fuzz time.Duration, now driver.Instant) {
-	if c.at.IsZero() || fuzz <= c.slack(now) || (ahead-c.ahead).Abs() > fuzz+c.slack(now) {
-		c.ahead, c.fuzz, c.doubt, c.at = ahead, fuzz, 0, now
+	slack := c.slack(now)
+	asPrecise := fuzz <= slack
+	disagrees := (ahead - c.ahead).Abs() > fuzz+slack
+	if c.at.IsZero() || asPrecise || disagrees {
+		c.ahead = ahead
+		c.fuzz = fuzz
+		c.doubt = 0
+		c.at = now
 	}
 }
 
-// clockCheck is the result of a comparison.
+// clockCheck is the result of a comparison. A server's clock is called level if its offset from the
+// majority's clock is the same as before, within the error of the measurements.
 type clockCheck struct {
 	now     driver.Instant
 	shift   time.Duration // how far the majority's clock is ahead of ours, which counts from base
@@ -69,9 +76,9 @@ type clockCheck struct {
 	doubt   time.Duration // the greatest error of the stored measurement that shift relies on
 	servers []reading
 	seen    int  // how many servers have a reading
-	most    int  // how many are level
+	most    int  // how many servers are level
 	sure    bool // a server that is not level has jumped
-	shifted bool // all that were seen have moved against our clock: one more may show that they jumped
+	shifted bool // every reading has moved against our clock: a further server may show that they jumped
 }
 
 // reading is one server's clock in a comparison.
@@ -83,8 +90,9 @@ type reading struct {
 	level       bool          // it is as far ahead of the majority's as before
 }
 
-// compare judges samples that were taken together, one for each server; a zero sample
-// means none. It does not change c, since more samples may lead to another majority.
+// compare finds the majority's clock and the servers that are level with it. The samples were taken
+// together, one for each server; a zero sample means none. compare does not change c, since more
+// samples may lead to another majority.
 func (c *clocks) compare(now driver.Instant, samples []sample) clockCheck {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,38 +104,61 @@ func (c *clocks) compare(now driver.Instant, samples []sample) clockCheck {
 		fuzz := s.got.Sub(s.sent) / 2
 		r := &j.servers[i]
 		*r = reading{seen: true, clock: s.clock - s.sent.Sub(c.base) - fuzz, fuzz: fuzz}
-		r.moved, r.slack = r.clock-c.servers[i].ahead, fuzz+c.servers[i].slack(now)
+		r.moved = r.clock - c.servers[i].ahead
+		r.slack = fuzz + c.servers[i].slack(now)
 		j.seen++
 	}
-	for _, r := range j.servers {
-		if n := j.level(r.moved, r.slack); r.seen && n > j.most {
-			j.shift, j.fuzz, j.most = r.moved, r.slack, n
-		}
-	}
-	j.shifted = !c.ours.at.IsZero() && j.level(c.ours.ahead, c.ours.slack(now)) == 0
-	if j.most < j.seen && !c.ours.at.IsZero() {
-		// Some have jumped. Those that are where we expect them have not.
-		shift, fuzz := c.ours.ahead, c.ours.slack(now)
-		if n := j.level(shift, fuzz); n > 0 {
-			j.shift, j.fuzz, j.most, j.sure = shift, fuzz, n, true
-		}
-	}
-	j.level(j.shift, j.fuzz)
-	j.sure = j.sure || j.most >= c.quorum
-	// The best-known clock is the reference. The tolerance of the comparison must not become the
-	// error of what settle stores: it would grow with each look.
-	var best *reading
-	for i := range j.servers {
-		if r := &j.servers[i]; r.level && (best == nil || c.referenceError(r) < c.referenceError(best)) {
-			best, j.shift, j.fuzz, j.doubt = r, r.moved, r.fuzz, c.servers[i].fuzz+c.servers[i].doubt
-		}
-	}
+	c.findLevel(&j)
+	c.chooseReference(&j)
 	return j
 }
 
+// findLevel marks the largest group of clocks that have moved alike as level. If not all clocks are
+// in that group, it prefers the clocks that have not moved against ours, if any. c.mu is held.
+func (c *clocks) findLevel(j *clockCheck) {
+	for _, r := range j.servers {
+		n := j.markLevel(r.moved, r.slack)
+		if r.seen && n > j.most {
+			j.shift, j.fuzz = r.moved, r.slack
+			j.most = n
+		}
+	}
+	if !c.ours.at.IsZero() {
+		shift, fuzz := c.ours.ahead, c.ours.slack(j.now)
+		unmoved := j.markLevel(shift, fuzz)
+		j.shifted = unmoved == 0
+		someJumped := j.most < j.seen
+		if someJumped && unmoved > 0 {
+			j.shift, j.fuzz = shift, fuzz
+			j.most = unmoved
+			j.sure = true
+		}
+	}
+	j.markLevel(j.shift, j.fuzz)
+	j.sure = j.sure || j.most >= c.quorum
+}
+
+// chooseReference takes the majority's clock from the level clock with the smallest error. The
+// tolerance of findLevel must not become the error that settle stores, which would then grow with
+// each comparison. c.mu is held.
+func (c *clocks) chooseReference(j *clockCheck) {
+	var best *reading
+	for i := range j.servers {
+		r := &j.servers[i]
+		if !r.level {
+			continue
+		}
+		if best == nil || c.referenceError(r) < c.referenceError(best) {
+			best = r
+			j.shift, j.fuzz = r.moved, r.fuzz
+			j.doubt = c.servers[i].fuzz + c.servers[i].doubt
+		}
+	}
+}
+
 // referenceError returns the slack of r, plus what it has surely moved against our clock. A clock
-// that stands still is level between close looks, and as the reference it would make the others
-// seem to jump. c.mu is held.
+// that stands still is level between comparisons in quick succession, and as the reference it
+// would make the other clocks seem to jump. c.mu is held.
 func (c *clocks) referenceError(r *reading) time.Duration {
 	if c.ours.at.IsZero() {
 		return r.slack
@@ -135,27 +166,31 @@ func (c *clocks) referenceError(r *reading) time.Duration {
 	return r.slack + max((r.moved-c.ours.ahead).Abs()-r.fuzz-c.ours.fuzz, 0)
 }
 
-// level marks and counts the clocks that are as far ahead of the majority's as before, if
+// markLevel marks and counts the clocks that are as far ahead of the majority's as before, if
 // the majority's is ahead of ours by shift.
-func (j *clockCheck) level(shift, fuzz time.Duration) (n int) {
+func (j *clockCheck) markLevel(shift, fuzz time.Duration) (n int) {
 	for i := range j.servers {
 		r := &j.servers[i]
-		if r.level = r.seen && (r.moved-shift).Abs() <= r.slack+fuzz; r.level {
+		r.level = r.seen && (r.moved-shift).Abs() <= r.slack+fuzz
+		if r.level {
 			n++
 		}
 	}
 	return n
 }
 
-// steady reports whether a server's clock has not jumped for long enough to have a vote.
+// steady reports whether the clock of server i allows it to vote: the clock is level with a
+// majority, is not skewed, and was not suspected of a jump within the last maxTTL.
 func (c *clocks) steady(j *clockCheck, i int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return j.most >= c.quorum && j.servers[i].level && !c.servers[i].skewed && c.servers[i].until.Reached(j.now)
+	levelWithMajority := j.most >= c.quorum && j.servers[i].level
+	return levelWithMajority && !c.servers[i].skewed && c.servers[i].until.Reached(j.now)
 }
 
-// settle stores a comparison that is final, since no more samples will come. If no
-// majority agrees, any of them may have jumped, and none has a vote.
+// settle stores a comparison that is final, since no more samples will come. A server that is not
+// level loses its vote for maxTTL. If it is not sure which clocks have jumped, every server with a
+// reading does. A comparison of less than a majority is ignored.
 func (c *clocks) settle(j *clockCheck) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,7 +202,8 @@ func (c *clocks) settle(j *clockCheck) {
 	c.ours.see(j.shift, j.fuzz, j.now)
 	for i, r := range j.servers {
 		s := &c.servers[i]
-		if s.doubt = max(s.doubt, j.doubt); !r.seen {
+		s.doubt = max(s.doubt, j.doubt)
+		if !r.seen {
 			continue
 		}
 		s.see(r.clock-j.shift, r.fuzz+j.fuzz, j.now)
@@ -185,7 +221,8 @@ func (c *clocks) settle(j *clockCheck) {
 func (c *clocks) isNearMajority(s clock) bool {
 	near := 0
 	for _, other := range c.servers {
-		if !s.at.IsZero() && !other.at.IsZero() && (s.ahead-other.ahead).Abs() <= clocksApart+s.fuzz+other.fuzz {
+		bothMeasured := !s.at.IsZero() && !other.at.IsZero()
+		if bothMeasured && (s.ahead-other.ahead).Abs() <= clocksApart+s.fuzz+other.fuzz {
 			near++
 		}
 	}
@@ -194,7 +231,8 @@ func (c *clocks) isNearMajority(s clock) bool {
 
 // why returns why a server's clock keeps it from voting, or nil if it does not.
 func (c *clocks) why(j *clockCheck, i int) error {
-	if j.seen < c.quorum || !j.servers[i].seen || c.steady(j, i) {
+	compared := j.seen >= c.quorum && j.servers[i].seen
+	if !compared || c.steady(j, i) {
 		return nil
 	}
 	c.mu.Lock()
@@ -213,7 +251,8 @@ func (c *clocks) why(j *clockCheck, i int) error {
 	if c.servers[i].skewed {
 		until = "until it is corrected"
 	}
-	return fmt.Errorf("%w: server clock jumped or is not synchronized (%v %s the others): no vote %s", driver.ErrUnavailable, apart.Abs(), side, until)
+	return fmt.Errorf("%w: server clock jumped or is not synchronized (%v %s the others): no vote %s",
+		driver.ErrUnavailable, apart.Abs(), side, until)
 }
 
 // now returns the time in µs since 1970, by the majority's clock, or by the machine's

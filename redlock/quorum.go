@@ -14,7 +14,7 @@ import (
 )
 
 // poll calls ask for all servers at once. It returns when decided says that the missing
-// answers change nothing, or when ctx or bound ends; ask still handles the answers that
+// answers change nothing, or when ctx or bound is done; ask still handles the answers that
 // come later. early reports whether poll returned before the last answer because of
 // decided.
 func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func() bool) (early bool) {
@@ -40,7 +40,7 @@ func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func()
 	return false
 }
 
-// pollTimed is poll for requests that take or confirm locks. The ctx of ask ends after
+// pollTimed is poll for requests that take or confirm locks. The ctx of ask is canceled after
 // roundTimeout, or minorityWait after the result is decided or settled: the other servers should
 // get the request too.
 func (s *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i int), decided func() (decided, settled bool)) (early bool) {
@@ -70,8 +70,8 @@ func (s *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i i
 }
 
 // askAll calls ask for all servers at once, and returns the error of each. Once a majority has
-// succeeded, the others get as long again and a second, but at most half the time that ctx has
-// left. A call may outlast askAll.
+// succeeded, askAll waits for the other servers as long as the majority took, plus the greater of a
+// second and NodeTimeout, but at most half the time that ctx has left. A call may outlast askAll.
 func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) error) []error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -79,17 +79,19 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 		i   int
 		err error
 	}
-	results, began := make(chan result, len(s.nodes)), time.Now()
+	results := make(chan result, len(s.nodes))
+	began := time.Now()
 	for i, n := range s.nodes {
 		go func() { results <- result{i, ask(ctx, n)} }()
 	}
 	errs := slices.Repeat([]error{fmt.Errorf("%w: request timed out", driver.ErrUnavailable)}, len(s.nodes))
 	var enough <-chan time.Time
-	succeeded, refused := 0, 0
+	var succeeded, refused int
 	for range s.nodes {
 		select {
 		case r := <-results:
-			if errs[r.i] = r.err; r.err == nil {
+			errs[r.i] = r.err
+			if r.err == nil {
 				succeeded++
 			}
 			if errors.Is(r.err, lock.ErrRefused) {
@@ -116,7 +118,8 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 
 // gather is askAll for calls with a result, which is the zero value where they fail.
 func gather[T any](ctx context.Context, s *store, ask func(context.Context, *node) (T, error)) ([]T, []error) {
-	written, results := make([]T, len(s.nodes)), make([]T, len(s.nodes))
+	written := make([]T, len(s.nodes))
+	results := make([]T, len(s.nodes))
 	errs := s.askAll(ctx, func(ctx context.Context, n *node) (err error) {
 		written[n.i], err = ask(ctx, n)
 		return err
@@ -143,7 +146,9 @@ func (s *store) askMajority(ctx context.Context, ask func(context.Context, *node
 		return nil
 	}
 	err := errors.Join(failed...)
-	if errors.Is(err, driver.ErrUnavailable) && (errors.Is(err, lock.ErrRefused) || errors.Is(err, driver.ErrUnsupported)) {
+	someTemporary := errors.Is(err, driver.ErrUnavailable)
+	somePermanent := errors.Is(err, lock.ErrRefused) || errors.Is(err, driver.ErrUnsupported)
+	if someTemporary && somePermanent {
 		return s.quorumError("no majority has answered", failed)
 	}
 	return err
@@ -167,9 +172,13 @@ func (s *store) majority(yes uint64, j *clockCheck) bool {
 // vote.
 func (s *store) votes(yes uint64) (n int) {
 	for i, at := range s.nodes {
-		if yes&(1<<i) != 0 && !slices.ContainsFunc(s.nodes[:i], func(other *node) bool {
+		if yes&(1<<i) == 0 {
+			continue
+		}
+		alreadyCounted := slices.ContainsFunc(s.nodes[:i], func(other *node) bool {
 			return yes&(1<<other.i) != 0 && other.quarantine.is(at.quarantine)
-		}) {
+		})
+		if !alreadyCounted {
 			n++
 		}
 	}
