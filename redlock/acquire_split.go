@@ -51,10 +51,10 @@ func (v *vote) isHeld(clocks *clockCheck) bool {
 		return true
 	}
 	return slices.ContainsFunc(v.rivals, func(r rival) bool {
-		if r.has >= s.quorum {
+		if r.servers >= s.quorum {
 			return !r.mixed || r.unchanged > 0 // it may have yielded the entries of its earlier rounds
 		}
-		return r.has+unknown >= s.quorum && r.unchanged >= settleTime
+		return r.servers+unknown >= s.quorum && r.unchanged >= settleTime
 	})
 }
 

@@ -19,16 +19,21 @@ var (
 	opYield        any = "yield"         // id, number: free what requests up to number took, but stay in the queue
 	opFree         any = "free"          // id, number: the same, and leave the queue
 	opRevokeShared any = "revoke-shared" // id: break a reader's lock, unless it is released
-	opFind         any = "find"          // id: reply "<ms left> <its entry>" if it has the lock alone
+	opFind         any = "find"          // id: reply "<ms left> <its entry>" if the claim holds the lock exclusively
 	opCounter      any = "counter"       // "", token: raise the counter to token, or only read it if that is 0
 )
 
-// Replies to a request for a lock that was not carried out: it missed its deadline, the server
-// has another mark, or a later request of the same claim came first. Otherwise the reply is 1,
-// or "<ms left> <waiters before> <the holder's entry>", with readerFlag before a reader's entry.
-//
-// Other operations on a lock reply 1 if the claim had it, or 0. opRenew replies -1 if the lock was
-// broken or released, and so does opKeep for a broken reader.
+// The numeric replies to an operation on a lock. If another claim holds the lock, the reply to a
+// request for it is "<ms left> <waiters before> <the holder's entry>" instead, with readerFlag
+// before a reader's entry.
+const (
+	replyYes     int64 = 1  // the lock was granted or, for other operations, the claim held it
+	replyNo      int64 = 0  // the claim did not hold the lock
+	replyRevoked int64 = -1 // to opRenew: the lock was broken or released; to opKeep: a reader was broken
+)
+
+// The replies to a request for a lock that was not executed: it missed its deadline, the server's
+// mark is not the expected one, or a later request of the same claim came first.
 const (
 	cameLate  = "late"
 	otherMark = "mark " // the mark follows
@@ -270,7 +275,9 @@ local function offer(force)
 end
 `
 
-// operationsLua has the operations on a lock.
+// operationsLua contains the operations on a lock. take grants only a lock that is free, the claim's
+// own, or shared with other readers. renew requires the entry of the very request that took the
+// lock. free removes only the claim's own entry, and not if a later request wrote it.
 const operationsLua = `
 local function parse(entry) -- its request number, and whether it is broken or released
   local broken, released, stamp = string.match(entry, '^[^ !]+(!?) (%+?)(%S+)')
@@ -378,10 +385,10 @@ local function counter(key, token)
 end
 `
 
-// markScript gives the server a mark for its present run, if it has none. The mark also says
-// since when the server has kept its data: since now, unless it lost nothing in the
-// restart. For that the last run must have written each change to disk, and this one must
-// have read them: without appendonly in its file, it has read an old snapshot.
+// markScript writes a mark for the server's current run, if there is none. The mark also says since
+// when the server has kept its data: since now, unless it lost nothing in the restart. That requires
+// that both the previous and the current run write each change to disk: a server that starts
+// without appendonly in its configuration file loads an old snapshot.
 //
 // "Now" is not earlier than the majority's clock: a machine's own clock may be wrong until
 // some time after its start, and the data would later seem old.

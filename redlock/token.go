@@ -17,13 +17,14 @@ import (
 //  1. Each server that grants the lock returns its counter in the same step. The token is the
 //     greatest of these plus one, or the time in µs if that is greater.
 //  2. The token is written to all servers. A server confirms it only if it granted the lock in
-//     step 1, and has had it ever since. The claim is granted when a majority has confirmed.
+//     step 1, and has held it ever since. The claim is granted when a majority has confirmed.
 //
 // The confirming majorities of two claims share a server. There one claim read the counter after
 // the other had written it, so its token is greater. Without the condition in step 2, a claim
-// that lost the lock between the steps could get the same token as its successor. The time
-// stands in for a counter that a server has lost. It is this machine's, limited to the range of the
-// voting servers' clocks, so no single wrong clock can put its time into the counters.
+// that lost the lock between the steps could get the same token as its successor.
+//
+// The time replaces a counter that a server has lost. It is this machine's time, limited to the range
+// of the voting servers' clocks, so no single wrong clock can put its time into the counters.
 
 // needsToken reports whether a grant of the claim comes with a token.
 func (s *store) needsToken(c *driver.Claim) bool {
@@ -58,7 +59,8 @@ type tokenWrite struct {
 	pending uint64 // the servers whose replies still count, as bits
 }
 
-// issueToken returns the token for the claims that have won, and sets their vote.confirmed.
+// issueToken returns the token for the claims that have won, and sets their vote.confirmed. The
+// token is greater than the counter of every server that has answered and whose clock is steady.
 func (r *round) issueToken(ctx context.Context, clocks *clockCheck) (token int64) {
 	if r.counters == nil {
 		return 0
@@ -68,13 +70,16 @@ func (r *round) issueToken(ctx context.Context, clocks *clockCheck) (token int64
 	var times []int64
 	for i, counter := range r.counters {
 		if s.clocks.steady(clocks, i) {
-			token, voters, times = max(token, counter+1), voters|1<<i, append(times, r.samples[i].clock.Microseconds())
+			token = max(token, counter+1)
+			voters |= 1 << i
+			times = append(times, r.samples[i].clock.Microseconds())
 		}
 	}
 	if voters == 0 {
 		return 0
 	}
-	token = max(token, min(max(time.Now().UnixMicro(), slices.Min(times)), slices.Max(times))+1)
+	clampedNow := min(max(time.Now().UnixMicro(), slices.Min(times)), slices.Max(times))
+	token = max(token, clampedNow+1)
 	w := &tokenWrite{s: s, clocks: clocks, pending: voters, operations: []operation{s.counterOp(token)}}
 	for k := range r.votes {
 		if v := &r.votes[k]; v.needsToken && v.won(clocks) {
@@ -88,6 +93,7 @@ func (r *round) issueToken(ctx context.Context, clocks *clockCheck) (token int64
 	return token
 }
 
+// run writes the token to all servers. Replies that arrive after it has returned do not count.
 func (w *tokenWrite) run(ctx context.Context) {
 	w.s.pollTimed(ctx, w.send, func() (decided, settled bool) { return w.decided(), false })
 	w.mu.Lock()
@@ -95,6 +101,8 @@ func (w *tokenWrite) run(ctx context.Context) {
 	w.pending = 0
 }
 
+// send writes the token to server i. The server confirms it for each claim that it granted in step 1
+// and whose entry from that request it still holds.
 func (w *tokenWrite) send(ctx context.Context, i int) {
 	n := w.s.nodes[i]
 	replies, err := n.execTimed(ctx, new(conditions), w.operations)
@@ -111,7 +119,7 @@ func (w *tokenWrite) send(ctx context.Context, i int) {
 		switch {
 		case err != nil:
 			v.failed = append(v.failed, n.classifyError(err))
-		case replies[1+k] == int64(1):
+		case replies[1+k] == replyYes:
 			v.confirmed |= v.yes & (1 << i)
 		default:
 			v.failed = append(v.failed, fmt.Errorf("%w: %s does not have the lock", driver.ErrUnavailable, n.addr))
@@ -124,13 +132,15 @@ func (w *tokenWrite) decided() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return !slices.ContainsFunc(w.votes, func(v *vote) bool {
-		return !w.s.majority(v.confirmed, w.clocks) && w.s.majority(v.confirmed|v.yes&w.pending, w.clocks)
+		possible := v.confirmed | (v.yes & w.pending)
+		return !w.s.majority(v.confirmed, w.clocks) && w.s.majority(possible, w.clocks)
 	})
 }
 
 // tokenError returns why a claim that has won its round has no token.
 func (v *vote) tokenError() error {
 	s := v.h.s
-	return s.quorumError(fmt.Sprintf("%d of %d servers confirmed the fencing token, %d are needed", bits.OnesCount64(v.confirmed), len(s.nodes), s.quorum),
-		append(v.failed, fmt.Errorf("%w: acquisition rolled back", driver.ErrUnavailable)))
+	message := fmt.Sprintf("%d of %d servers confirmed the fencing token, %d are needed",
+		bits.OnesCount64(v.confirmed), len(s.nodes), s.quorum)
+	return s.quorumError(message, append(v.failed, fmt.Errorf("%w: acquisition rolled back", driver.ErrUnavailable)))
 }
