@@ -9,11 +9,11 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// claimState is the Data of a claim: what each server has of it. Each request for the lock has a
-// number, so that a late release never frees what a later request took.
+// claimState is the Data of a claim. It tracks what each server stores for the claim. Requests for
+// the lock are numbered, so that a late release never frees what a later request took.
 //
-// Every answer of a server is entered here, even if nobody waits for it any more. The
-// server's sweeper then frees what is over or given back.
+// Every answer of a server is recorded here, even after the call has returned. If the claim is over
+// by then, or has yielded the request, the server's sweeper frees what the request took.
 type claimState struct {
 	s         *store
 	keys      lockKeys
@@ -26,18 +26,17 @@ type claimState struct {
 	resumed       bool           // Resume made it, so it may be dropped without a Free
 	detachedUntil driver.Instant // if resumed: when the lock was to expire on a majority
 
-	mu            sync.Mutex
-	number        int64          // of the last request
-	wasHeld       bool           // a majority has given the lock
-	released      bool           // it was detached, or released and stays for MinHold
-	over          bool           // nothing may stay at the servers
-	freed         int            // how many servers had the lock until it was freed there
-	checkingLoss  bool           // it waits for a server that may say whether the lock was lost
-	lossCheckOver bool           // that took too long
-	splits        int            // requests in a row after which nobody had a majority
-	expiry        driver.Instant // all that the servers have of it has run out by then
-	nodes         []nodeState
-	gone          chan struct{} // made when it is over, and closed when Free can be answered
+	mu        sync.Mutex
+	number    int64          // of the last request
+	wasHeld   bool           // a majority has granted the lock
+	released  bool           // the lock was detached, or released and stays for MinHold
+	over      bool           // Free has begun, so nothing may stay on the servers
+	freed     int            // how many servers held the lock until it was freed there
+	lossCheck lossCheckState // see finishRelease
+	splits    int            // consecutive requests after which no claim had a majority
+	expiry    driver.Instant // when all that the servers store for the claim has expired
+	nodes     []nodeState
+	gone      chan struct{} // made when the claim is over, and closed when Free can be answered
 
 	// Only acquire uses these three.
 	lastRivals                    []rival // who had the lock somewhere in the last contested round
@@ -47,22 +46,45 @@ type claimState struct {
 	wakeSoon *time.Timer   // see onOffer
 }
 
-// nodeState is what one server has of a claim.
+// nodeState is what a claim knows about one server.
 type nodeState struct {
-	number     int64 // of the request that took the lock there, if it has been there ever since; 0 if it is not there, as far as we know
-	yielded    int64 // what requests up to this number took is given back
-	inFlight   int   // how many requests have no answer yet
-	late       int64 // the server may carry out a request without an answer until then, in ms of its clock
-	findErr    error // why Resume could not learn whether the lock is there; nil after a later answer
-	left       bool  // the lock or a place in the queue may be there
-	since      bool  // an answer came after the last request to free something
-	tried      bool  // the server may have freed the lock without an answer
-	subscribed bool  // the subscription has been up since before the last request
-	offered    bool  // a message said that the lock is free for this claim
-	clear      bool  // the server said that nothing is there
-	swept      bool  // it is in the sweeper's list; guarded by the sweeper's mu
-	releasing  bool  // it is in a request of the sweeper; guarded likewise
+	// number identifies the request that took the lock on the server, which has held it ever since.
+	// It is 0 if the server is not known to hold the lock. Only a server with a number is renewed.
+	number  int64
+	findErr error // why Resume could not learn the number; nil after a later answer
+
+	// These fields decide what must be freed.
+	yielded          int64 // the locks that requests up to this number took are given back
+	inFlight         int   // how many requests for the lock have not returned yet
+	lateUntil        int64 // the last deadline of an unanswered request, in ms of the server's clock, or 0
+	presence         presence
+	takeSinceRelease bool // a request for the lock returned after the last release request began
+	freeUnanswered   bool // an opFree got no answer, but may have freed the lock
+
+	// These fields only decide when a waiter asks again.
+	subscribed bool // the subscription has been up since before the last request
+	offered    bool // a message said that the lock is free for this claim
+
+	// The sweeper's mu guards these fields. Both are set if the claim is queued again during a request.
+	sweepQueued bool // the claim is in sweeper.pending
+	releasing   bool // the claim is in a request of the sweeper
 }
+
+// presence says whether a server stores the claim's lock or its place in the queue. It does not
+// cover requests that may still arrive: see inFlight and lateUntil.
+//
+//	any state → maybePresent  recordAcquire: a request took the lock or a place, or got no answer
+//	any state → cleared       recordRelease: opFree was answered, or the claim has expired
+//
+// A server stays maybePresent after opYield, and after an opFree that a request for the lock may
+// have followed. A new claim starts as untouched, and a resumed claim as maybePresent.
+type presence uint8
+
+const (
+	untouched    presence = iota // no request has stored anything
+	maybePresent                 // the lock or a place in the queue may be stored
+	cleared                      // whatever was stored is freed or has expired
+)
 
 func (s *store) stateOf(c *driver.Claim) *claimState {
 	h, _ := c.Data.(*claimState)
@@ -76,7 +98,7 @@ func (s *store) stateOf(c *driver.Claim) *claimState {
 	return h
 }
 
-// begin counts a new request to the given servers, and returns its number.
+// begin records a new request to the given servers, and returns its number.
 func (h *claimState) begin(ttl time.Duration, to []int) (number int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -96,43 +118,53 @@ func (h *claimState) begin(ttl time.Duration, to []int) (number int64) {
 // extendExpiry notes that a request may make the lock live for ttl. h.mu is held.
 func (h *claimState) extendExpiry(ttl time.Duration) {
 	ttl = max(ttl, redisconn.QueueLife+offerTTL) // of a forgotten place in the queue
-	if end := driver.Now().Add(ttl + h.s.roundTimeout() + h.s.o.NodeTimeout + clocksApart); end.Sub(h.expiry) > 0 {
+	end := driver.Now().Add(ttl + h.s.roundTimeout() + h.s.o.NodeTimeout + clocksApart)
+	if end.Sub(h.expiry) > 0 {
 		h.expiry = end
 	}
 }
 
-// recordAcquire enters the answer of a server to a request for the lock, or for a place in its
-// queue. latest is until when the server may still carry out the request, if there was no
-// answer. If the claim no longer wants what it got, the sweeper frees it.
-func (h *claimState) recordAcquire(i int, number int64, place bool, answer any, latest int64, err error) {
+// recordAcquire records the answer of server i to a request for the lock. enqueues says that the
+// request also asked for a place in the queue. If there was no answer, the server may execute the
+// request until latest. If the claim no longer wants what the request took, the sweeper frees it.
+func (h *claimState) recordAcquire(i int, number int64, enqueues bool, answer any, latest int64, err error) {
 	h.mu.Lock()
 	s := &h.nodes[i]
 	s.inFlight--
-	s.since = true
-	granted, lost := answer == int64(1), err != nil && !unsent(err)
+	s.takeSinceRelease = true
+	granted := answer == replyYes
+	unanswered := err != nil && !unsent(err)
+	refused := err == nil && !granted && answer != any(overtaken)
+	yielded := number <= s.yielded
 	switch {
 	case granted:
-		s.left, s.findErr = true, nil
-		if number > s.yielded {
+		s.presence = maybePresent
+		s.findErr = nil
+		if !yielded {
 			s.number = max(s.number, number)
 		}
-	case lost:
-		s.left, s.late = true, max(s.late, latest)
-	case err == nil && answer != any(overtaken):
-		s.left, s.findErr = s.left || place, nil
+	case unanswered:
+		s.presence = maybePresent
+		s.lateUntil = max(s.lateUntil, latest)
+	case refused:
+		if enqueues {
+			s.presence = maybePresent
+		}
+		s.findErr = nil
 		if s.number < number {
 			s.number = 0
 		}
 	}
-	rest := s.left && h.over || (granted || lost) && number <= s.yielded
+	mustFree := h.over && s.presence == maybePresent
+	mustYield := yielded && (granted || unanswered)
 	h.finishRelease()
 	h.mu.Unlock()
-	if rest {
+	if mustFree || mustYield {
 		h.s.nodes[i].sweeper.add(h)
 	}
 }
 
-// granted notes that a majority gave the lock.
+// granted notes that a majority granted the lock.
 func (h *claimState) granted() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -140,24 +172,24 @@ func (h *claimState) granted() {
 	h.unlisten()
 }
 
-// remaining counts the servers that have something of the claim, or may have. h.mu is held.
+// remaining counts the servers that may store something for the claim. h.mu is held.
 func (h *claimState) remaining() (n int) {
 	for i := range h.nodes {
-		if s := &h.nodes[i]; s.left || s.inFlight > 0 {
+		if s := &h.nodes[i]; s.presence == maybePresent || s.inFlight > 0 {
 			n++
 		}
 	}
 	return n
 }
 
-// isClean reports whether no server has anything of the claim.
+// isClean reports whether no server stores anything for the claim.
 func (h *claimState) isClean() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.remaining() == 0
 }
 
-// isExpired reports whether all that the servers had of the claim has run out.
+// isExpired reports whether all that the servers stored for the claim has expired.
 func (h *claimState) isExpired(now driver.Instant) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -78,7 +78,7 @@ func (s *store) Resume(ctx context.Context, c *driver.Claim) {
 	var left []time.Duration
 	var failed []error
 	for i, e := range entries {
-		h.nodes[i] = nodeState{number: e.number, left: true}
+		h.nodes[i] = nodeState{number: e.number, presence: maybePresent}
 		if errs[i] != nil {
 			h.nodes[i].findErr = s.nodes[i].classifyError(errs[i])
 			failed = append(failed, h.nodes[i].findErr)

@@ -216,7 +216,7 @@ func TestAnswersThatCrossLeaveNothing(t *testing.T) {
 	h := s.stateOf(&expect.NewClaim(s, "n").Claim)
 	number := h.begin(time.Minute, s.all)
 	h.end()
-	h.nodes[0].left = true // an earlier request's place
+	h.nodes[0].presence = maybePresent // an earlier request's place
 	what, upTo := h.pendingRelease(0)
 	h.recordAcquire(0, number, false, int64(1), 0, nil)
 	if done := h.recordRelease(0, what, upTo, int64(0), time.Hour); done || !h.needsRelease(0) {

@@ -8,8 +8,8 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// release lets the sweepers free the claims, and returns when nothing of them is left on a
-// majority.
+// release hands the claims to the sweepers. It returns when each claim is freed on a majority (see
+// finishRelease), or ctx is done.
 func (s *store) release(ctx context.Context, claims []*driver.Claim) {
 	states := make([]*claimState, len(claims))
 	for k, c := range claims {
@@ -26,32 +26,33 @@ func (s *store) release(ctx context.Context, claims []*driver.Claim) {
 		case <-ctx.Done():
 		}
 		states[k].values.Detach()
-		if c.Answer = states[k].freeAnswer(); c.State == driver.Unknown && ctx.Err() != nil {
-			c.Err = ctx.Err() // the servers may be well
+		c.Answer = states[k].freeAnswer()
+		if c.State == driver.Unknown && ctx.Err() != nil {
+			c.Err = ctx.Err() // the servers may be healthy
 		}
 	}
 }
 
 // yield gives up the locks that the requests so far have won, or will win when their
-// answers come. The places in the queues stay.
+// answers come. The places in the queues stay. A claim that was granted never yields.
 func (h *claimState) yield() {
 	h.mu.Lock()
-	var rest []int
+	var toSweep []int
 	if !h.wasHeld {
 		for i := range h.nodes {
 			s := &h.nodes[i]
-			won := s.number != 0 || s.late != 0
-			if won {
+			mayHold := s.number != 0 || s.lateUntil != 0
+			if mayHold {
 				s.number = 0
-				rest = append(rest, i)
+				toSweep = append(toSweep, i)
 			}
-			if won || s.inFlight > 0 {
+			if mayHold || s.inFlight > 0 {
 				s.yielded = h.number
 			}
 		}
 	}
 	h.mu.Unlock()
-	for _, i := range rest {
+	for _, i := range toSweep {
 		h.s.nodes[i].sweeper.add(h)
 	}
 }
@@ -61,46 +62,58 @@ func (h *claimState) end() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.over {
-		h.over, h.gone = true, make(chan struct{})
+		h.over = true
+		h.gone = make(chan struct{})
 		h.unlisten()
 		h.finishRelease()
 	}
 }
 
-// isReleased reports whether another can have the lock: nothing of the claim is left on a
-// majority. If the claim has had the lock, a majority must have confirmed that, or all
-// servers that had it. h.mu is held.
+// isReleased reports whether another claim can take the lock, because a majority stores nothing for
+// this claim. If the lock was granted, a majority must have confirmed the release, or else every
+// server that stored something. h.mu is held.
 func (h *claimState) isReleased() bool {
-	rest := h.remaining()
-	if !h.wasHeld || rest == 0 {
-		return len(h.nodes)-rest >= h.s.quorum
+	remaining := h.remaining()
+	if !h.wasHeld || remaining == 0 {
+		return len(h.nodes)-remaining >= h.s.quorum
 	}
-	clear := 0
+	confirmed := 0
 	for i := range h.nodes {
-		if s := &h.nodes[i]; s.clear && !s.left && s.inFlight == 0 {
-			clear++
+		if s := &h.nodes[i]; s.presence == cleared && s.inFlight == 0 {
+			confirmed++
 		}
 	}
-	return clear >= h.s.quorum
+	return confirmed >= h.s.quorum
 }
 
-// lossCheckTimeout is how long the answer to Free waits for a server that may tell whether the lock was
-// lost before.
+// lossCheckTimeout is how long the answer to Free waits for a server that may tell whether the lock
+// was lost before its release.
 const lossCheckTimeout = 20 * time.Millisecond
 
-// finishRelease closes gone if the claim is over, another can have the lock, and it is known whether a
-// majority had it until now. h.mu is held.
+// lossCheckState is the state of the timer for lossCheckTimeout. It only advances, in this order.
+type lossCheckState uint8
+
+const (
+	lossCheckNotStarted lossCheckState = iota
+	lossCheckWaiting
+	lossCheckTimedOut
+)
+
+// finishRelease closes h.gone if the claim is over and another claim can take the lock. If it is not
+// yet known whether a majority held the lock until its release, h.gone stays open for up to
+// lossCheckTimeout. h.mu is held.
 func (h *claimState) finishRelease() {
 	if !h.over || !h.isReleased() {
 		return
 	}
-	if h.wasHeld && h.freed < h.s.quorum && h.freed+h.remaining() >= h.s.quorum && !h.lossCheckOver {
-		if !h.checkingLoss {
-			h.checkingLoss = true
+	lossUnknown := h.wasHeld && h.freed < h.s.quorum && h.freed+h.remaining() >= h.s.quorum
+	if lossUnknown && h.lossCheck != lossCheckTimedOut {
+		if h.lossCheck == lossCheckNotStarted {
+			h.lossCheck = lossCheckWaiting
 			time.AfterFunc(lossCheckTimeout, func() {
 				h.mu.Lock()
 				defer h.mu.Unlock()
-				h.lossCheckOver = true
+				h.lossCheck = lossCheckTimedOut
 				h.finishRelease()
 			})
 		}
@@ -117,7 +130,7 @@ func (h *claimState) finishRelease() {
 func (h *claimState) needsRelease(i int) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return !h.over || h.nodes[i].left || h.nodes[i].late != 0
+	return !h.over || h.nodes[i].presence == maybePresent || h.nodes[i].lateUntil != 0
 }
 
 // hasUnanswered reports whether server i may still carry out a request that had no answer. Only
@@ -125,57 +138,68 @@ func (h *claimState) needsRelease(i int) bool {
 func (h *claimState) hasUnanswered(i int) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.nodes[i].late != 0
+	return h.nodes[i].lateUntil != 0
 }
 
-// pendingRelease returns the request by which server i frees what is over or given back.
+// pendingRelease begins a release request to server i. It returns opFree if the claim is over and
+// otherwise opYield, with the number of the last request to undo.
 func (h *claimState) pendingRelease(i int) (op any, number int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.nodes[i].since = false
+	h.nodes[i].takeSinceRelease = false
 	if h.over {
 		return opFree, h.number
 	}
 	return opYield, h.nodes[i].yielded
 }
 
-// recordRelease enters the answer to pendingRelease, and reports whether nothing is left to free. That is
-// not so while the server may still carry out a request that had no answer. If the server
-// does not answer, nothing is left once the time to live has passed.
+// recordRelease records the answer of server i to the request from pendingRelease, or nil for no
+// answer, and reports whether nothing is left to free. A release must be repeated until the server
+// answers it after the deadline of every unanswered request for the lock, or the claim has expired.
 func (h *claimState) recordRelease(i int, op any, number int64, answer any, clock time.Duration) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := &h.nodes[i]
+	answeredAfterDeadline := answer != nil && clock.Milliseconds() > s.lateUntil
 	switch {
-	case answer != nil && clock.Milliseconds() > s.late, h.expiry.Reached(driver.Now()):
-		s.late = 0
+	case answeredAfterDeadline, h.expiry.Reached(driver.Now()):
+		s.lateUntil = 0
 	case answer == nil:
-		s.tried = s.tried || op == opFree
+		if op == opFree {
+			s.freeUnanswered = true
+		}
 		return false
 	}
 	if op == opYield {
-		return s.late == 0 && !h.over && number == s.yielded
+		superseded := h.over || number != s.yielded
+		return s.lateUntil == 0 && !superseded
 	}
-	if answer == int64(1) || s.tried {
+	if answer == replyYes || s.freeUnanswered {
 		h.freed++
 	}
-	// A later request may have taken the lock since, even if its answer came before this
-	// one.
-	s.left, s.tried = s.left && s.since && (answer == int64(0) || number > 1), false
-	s.clear = true
+	s.freeUnanswered = false
+	// The server may have executed a request for the lock after this release, even if that request
+	// returned first. This is ruled out if the release freed what the claim's only request took.
+	mayBeRetaken := s.takeSinceRelease && (answer == replyNo || number > 1)
+	staysPresent := s.presence == maybePresent && mayBeRetaken
+	if !staysPresent {
+		s.presence = cleared
+	}
 	h.finishRelease()
-	return s.late == 0 && !s.left
+	return s.lateUntil == 0 && s.presence == cleared
 }
 
-// freeAnswer returns the answer to Free.
+// freeAnswer returns the answer to Free: Gone if isReleased, and otherwise Unknown. Gone comes with
+// ErrTaken if the lock was granted, but no majority can have held it until its release.
 func (h *claimState) freeAnswer() driver.Answer {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	rest, n := h.remaining(), len(h.nodes)
+	remaining := h.remaining()
 	switch {
 	case !h.isReleased():
-		return driver.Answer{Err: fmt.Errorf("%w: %d of %d servers have not confirmed the release", driver.ErrUnavailable, rest, n)}
-	case h.wasHeld && h.freed+rest < h.s.quorum:
+		return driver.Answer{Err: fmt.Errorf("%w: %d of %d servers have not confirmed the release",
+			driver.ErrUnavailable, remaining, len(h.nodes))}
+	case h.wasHeld && h.freed+remaining < h.s.quorum:
 		return driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 	}
 	return driver.Answer{State: driver.Gone}

@@ -75,8 +75,8 @@ func (w *sweeper) canOverlap() bool {
 // is held.
 func (w *sweeper) put(states []*claimState) {
 	for _, h := range states {
-		if s := &h.nodes[w.node.i]; !s.swept && h.needsRelease(w.node.i) {
-			s.swept = true
+		if s := &h.nodes[w.node.i]; !s.sweepQueued && h.needsRelease(w.node.i) {
+			s.sweepQueued = true
 			w.pending = append(w.pending, h)
 		}
 	}
@@ -102,7 +102,8 @@ func (w *sweeper) next(room []*claimState) (batch []*claimState, closed bool) {
 		if s.releasing || len(batch) == maxBatch {
 			return false
 		}
-		s.swept, s.releasing = false, true // it may be added again from now on
+		s.sweepQueued = false // it may be added again from now on
+		s.releasing = true
 		batch = append(batch, h)
 		return true
 	})
@@ -137,7 +138,7 @@ func (w *sweeper) dropExpired() {
 		}
 		op, number := h.pendingRelease(i)
 		h.recordRelease(i, op, number, nil, 0)
-		h.nodes[i].swept = false
+		h.nodes[i].sweepQueued = false
 		return true
 	})
 }

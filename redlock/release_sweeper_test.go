@@ -85,7 +85,7 @@ func TestRelease_RepeatsOnlyWhileALostRequestMayArrive(t *testing.T) {
 		must(t, claim.Take(expect.Context(t)))
 		state := s.stateOf(&claim.Claim)
 		state.mu.Lock()
-		state.nodes[0].late = c.deadline
+		state.nodes[0].lateUntil = c.deadline
 		state.mu.Unlock()
 		state.end()
 		if again := s.nodes[0].release(expect.Context(t), []*claimState{state}); len(again) != c.repeats {
