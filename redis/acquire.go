@@ -10,8 +10,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
-// acquireRequest returns the request for a lock: a plain SET if there are no tokens and the lock is
-// probably free.
+// acquireRequest returns the request for a Take. The first Take of an exclusive lock is a plain SET
+// if the store issues no fencing tokens and the lock is probably free. Any other Take is a script.
 func (s *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
 	e, _ := c.Data.(*claimState)
 	first := e == nil
@@ -35,25 +35,21 @@ func (s *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
 	return acquireScript.Run(keys, append(args, &c.ID, &c.Owner, &x.ttl, channel, offerTTL(c).Milliseconds())...)
 }
 
-// setRequest returns a plain SET for a lock.
+// setRequest returns a plain SET that takes the lock only if its key does not exist.
 func (x *exchange) setRequest(c *driver.Claim, e *claimState) redisconn.Request {
 	x.value = c.ID + " 0 " + c.Owner
 	x.words = [...]any{"set", &e.keys.Lock, &x.value, "NX", "PX", &x.ttl}
 	return redisconn.Command(x.words[:]...)
 }
 
-// handleAcquire reads the reply to acquireRequest. replicaErr is the error if too few replicas have what was
-// granted.
+// handleAcquire turns the reply to acquireRequest into the claim's answer. The claim is Granted only
+// if the server granted the lock and enough replicas confirmed it, which means that replicaErr is
+// nil. Trust counts from the time at which the request was sent.
 func (s *store) handleAcquire(c *driver.Claim, x *exchange, replicaErr error) {
 	e := c.Data.(*claimState)
 	switch reply := x.Val().(type) {
 	case nil:
-		c.Err = classifyError(x.Err())
-		unsent := x.ttl.Sent.IsZero() || redisconn.Unsent(x.Err())
-		e.unanswered = e.unanswered || !unsent && !redisconn.Answered(x.Err())
-		if unsent && !e.unanswered && e.wakeup == nil {
-			c.State = driver.Gone
-		}
+		handleAcquireError(c, e, x)
 	case []any:
 		s.handleHeld(c, e, reply)
 	default: // OK, or the token, or the number of a slot
@@ -61,12 +57,14 @@ func (s *store) handleAcquire(c *driver.Claim, x *exchange, replicaErr error) {
 			c.Err = replicaErr
 			return
 		}
-		c.State, c.From = driver.Granted, x.ttl.Sent
+		c.State = driver.Granted
+		c.From = x.ttl.Sent
 		number, _ := reply.(int64)
 		if c.Others == 0 {
 			c.Token = number
 		} else if slot.Is(c.Others) {
-			c.Slot, e.slot = int(number)+1, slot.Mark(int(number))
+			c.Slot = int(number) + 1
+			e.slot = slot.Mark(int(number))
 		}
 		if e.wakeup != nil {
 			s.sub.Leave(c.ID)
@@ -74,7 +72,26 @@ func (s *store) handleAcquire(c *driver.Claim, x *exchange, replicaErr error) {
 	}
 }
 
-// handleHeld reads {the lock's value, its time left in ms, how many wait before the claim}.
+// handleAcquireError answers a Take that failed. The claim is Gone if this request had no effect, no
+// earlier Take may still arrive, and the claim never queued. Otherwise it stays Unknown, so that
+// package lock calls Free.
+func handleAcquireError(c *driver.Claim, e *claimState, x *exchange) {
+	c.Err = classifyError(x.Err())
+	noEffect := x.ttl.Sent.IsZero() || redisconn.Unsent(x.Err())
+	mayBeQueued := e.wakeup != nil
+	switch {
+	case e.unanswered: // an earlier Take may still arrive
+	case !noEffect:
+		e.unanswered = !redisconn.Answered(x.Err())
+	case !mayBeQueued:
+		c.State = driver.Gone
+	}
+}
+
+// handleHeld answers a Take that found the lock held. The claim is Held only if it needs no Free: it
+// is not in the queue, and no earlier Take may still arrive. Otherwise it is Queued.
+//
+// The reply is {the lock's value, its remaining TTL in ms, the number of waiters ahead}.
 func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
 	if len(reply) != 3 {
 		c.Err = fmt.Errorf("%w: unexpected reply of %d elements", driver.ErrUnsupported, len(reply))
@@ -83,20 +100,21 @@ func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
 	s.contended.add(c.Name)
 	value, _ := reply[0].(string)
 	left, _ := reply[1].(int64)
-	before, _ := reply[2].(int64)
-	if left >= 0 { // else it has no end
+	waitersAhead, _ := reply[2].(int64)
+	if left >= 0 { // negative if no expiry is known
 		c.Left = time.Duration(max(left, 1)) * time.Millisecond
 	}
 	c.Holder = s.keyspace.Holder(value)
 	c.State = driver.Held
-	if e.unanswered { // Queued, unlike Held, makes package lock call Free
+	if e.unanswered {
 		c.State = driver.Queued
 	}
 	if e.wakeup != nil {
-		c.State, c.Again = driver.Queued, redisconn.LookAgain(c.Left, before)
+		c.State = driver.Queued
+		c.Again = redisconn.LookAgain(c.Left, waitersAhead)
 		if s.keyspace.Raw {
 			c.Again = redisconn.RawPollDelay(c.Left)
-		} else if e.polls > 0 { // short holds pass on quickly, long ones cost few requests
+		} else if e.polls > 0 { // back off: an early release is seen soon, and a long wait costs few requests
 			c.Again = min(redisconn.LookOften(c.Left), time.Duration(e.polls)*pollStep)
 		}
 	}
@@ -117,9 +135,13 @@ func (s *store) rejectAcquires(claims []*driver.Claim) (others []*driver.Claim) 
 		return claims
 	}
 	for _, c := range claims {
-		if err := cmp.Or(s.keyspace.CheckName(c.Name), refusal); err == nil || c.Op != driver.Take {
+		err := cmp.Or(s.keyspace.CheckName(c.Name), refusal)
+		if err == nil || c.Op != driver.Take {
 			others = append(others, c)
-		} else if c.Err = err; c.Data == nil {
+			continue
+		}
+		c.Err = err
+		if c.Data == nil { // the claim has sent nothing, so it needs no Free
 			c.State = driver.Gone
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// releaseRequest returns the request that frees the lock, makes it end after Keep, or takes the claim
-// out of the queue.
+// releaseRequest returns the request that frees the lock, makes it expire after Keep, or removes the
+// claim from the queue. After an unanswered Take, the request also leaves a tombstone for the claim.
 func (s *store) releaseRequest(c *driver.Claim) redisconn.Request {
 	e := c.Data.(*claimState)
 	if e.wakeup != nil {
@@ -29,9 +29,9 @@ func (s *store) releaseRequest(c *driver.Claim) redisconn.Request {
 	return releaseScript.Run(keys, args...)
 }
 
-// listeners returns "counted" if PUBLISH counts all who hear a message. With raw keys it
-// returns "foreign": other libraries poll for a missing key, and would starve if every release
-// offered the lock to the queue.
+// listeners tells the scripts how to treat waiters. It returns "counted" if PUBLISH counts every
+// subscriber, so that a count of 0 means a dead waiter. With raw keys it returns "foreign": other
+// libraries poll for a missing key, and would starve if every release offered the lock to the queue.
 func (s *store) listeners() any {
 	if s.keyspace.Raw {
 		return "foreign"
@@ -42,29 +42,39 @@ func (s *store) listeners() any {
 	return "counted"
 }
 
-// handleRelease reads the reply to releaseRequest: see releaseScript.
+// handleRelease turns the reply of releaseScript into the claim's answer. While an unanswered Take
+// may still arrive, the claim is Held and not Gone, so that package lock repeats the Free.
 func handleRelease(c *driver.Claim, r *redisconn.Request) {
-	switch late, ok := r.Val().(int64); {
-	case r.Err() != nil:
+	if r.Err() != nil {
 		c.Err = classifyError(r.Err())
-	case !ok:
+		return
+	}
+	reply, ok := r.Val().(int64)
+	if !ok {
 		c.Err = errShortReply
-	case late < 0:
-		if c.State, c.Err = driver.Gone, driver.ErrTaken; late < -1 {
-			c.State, c.Again = driver.Held, cleanupDelay(time.Duration(-1-late)*time.Millisecond)
-		}
-	case late > 0:
-		c.State, c.Again = driver.Held, cleanupDelay(time.Duration(late)*time.Millisecond)
-	case c.Keep > 0:
-		c.State, c.Left = driver.Granted, c.Keep
+		return
+	}
+	wasHolder := reply >= 0
+	lateMillis := reply // for how long an unanswered Take may still arrive
+	if !wasHolder {
+		lateMillis = -1 - reply
+		c.Err = driver.ErrTaken
+	}
+	switch {
+	case lateMillis > 0:
+		c.State = driver.Held
+		c.Again = cleanupDelay(time.Duration(lateMillis) * time.Millisecond)
+	case wasHolder && c.Keep > 0:
+		c.State = driver.Granted
+		c.Left = c.Keep
 	default:
 		c.State = driver.Gone
 	}
 }
 
-// cleanupDelay returns the pause before a claim is freed again, if a copy of its request may
-// still arrive within left. The pauses grow: most copies come soon, and what they take
-// keeps nobody out.
+// cleanupDelay returns the pause before the next Free of a claim whose Take may still arrive within
+// left. The pauses grow, because most late requests arrive soon, and the tombstone makes a lock that
+// they take count as free.
 func cleanupDelay(left time.Duration) time.Duration {
 	return min(left, max(2*time.Second, 3*(maxRequestDelay-left)))
 }

@@ -10,7 +10,14 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// renew renews the exclusive locks with one script, and each shared hold with its own.
+// The replies of a renewal script for a lock that it did not renew.
+const (
+	renewNotHeld int64 = 0
+	renewRevoked int64 = -1 // by Break; only from renewScript
+)
+
+// renew renews each shared lock or semaphore slot with a separate script. It renews the exclusive
+// locks with one script, unless their keys may be on different shards.
 func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		c.Data.(*claimState).renewed.Store(true)
@@ -26,7 +33,8 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 			}
 		}
 		s.renewShared(ctx, shared)
-		if claims = exclusive; len(claims) == 0 {
+		claims = exclusive
+		if len(claims) == 0 {
 			return
 		}
 	}
@@ -35,12 +43,18 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 		return
 	}
 	s.renewExclusive(ctx, claims, len(claims))
+	s.recheckBatch(ctx, claims)
+}
 
-	// A sharding proxy rejects the script, or routes it by its first key to a server that
-	// lacks the others. So a lock counts as lost only when a script of its own says so.
+// recheckBatch repeats, with one script per lock, the renewals of a batch that may have failed
+// because of a sharding proxy. Such a proxy rejects the script, or routes it by its first key to a
+// server that lacks the other keys. So a missing lock counts as lost only if it was the first key of
+// its script. If a repeated renewal succeeds, the store uses one script per lock from then on.
+func (s *store) recheckBatch(ctx context.Context, claims []*driver.Claim) {
 	var unconfirmed []*driver.Claim
 	for i, c := range claims {
-		if i > 0 && errors.Is(c.Err, driver.ErrTaken) || redisconn.Answered(c.Err) && !redisconn.Unsent(c.Err) {
+		mayBeMisrouted := i > 0 && errors.Is(c.Err, driver.ErrTaken)
+		if mayBeMisrouted || mayBeProxyRejection(c.Err) {
 			c.Answer = driver.Answer{}
 			unconfirmed = append(unconfirmed, c)
 		}
@@ -53,15 +67,21 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// sendRenewals sends the first script with its source, since a server that is far away leaves
-// time for only one round trip.
+// mayBeProxyRejection reports whether err is an error reply other than a server's known refusals.
+func mayBeProxyRejection(err error) bool {
+	return redisconn.Answered(err) && !redisconn.Unsent(err)
+}
+
+// sendRenewals sends the requests, the first with its script's source. The server may have lost its
+// script cache, and a distant server leaves time for only one round trip.
 func (s *store) sendRenewals(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) error {
 	requests[0].UseSource()
 	return s.send(ctx, claims, requests)
 }
 
-// renewExclusive renews claims in one round trip. batch, the number of locks in each script, is
-// 1 or len(claims).
+// renewExclusive renews exclusive locks in one round trip. A claim is Granted if the script renewed
+// its lock and enough replicas confirmed that; trust counts from when the request was sent. It is
+// Gone only if the script says so. batch, the number of locks in each script, is 1 or len(claims).
 func (s *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batch int) {
 	exchanges := make([]exchange, len(claims)/batch)
 	requests := make([]*redisconn.Request, 0, len(exchanges))
@@ -82,22 +102,26 @@ func (s *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batc
 	replicaErr := s.sendRenewals(ctx, claims, requests)
 	for i, c := range claims {
 		x := &exchanges[i/batch]
-		switch reply, _ := x.Val().([]any); {
+		reply, _ := x.Val().([]any)
+		switch {
 		case len(reply) != batch:
 			c.Err = classifyError(cmp.Or(x.Err(), errShortReply))
-		case reply[i%batch] == int64(0):
-			c.State, c.Err = driver.Gone, driver.ErrTaken
-		case reply[i%batch] == int64(-1):
-			c.State, c.Err = driver.Gone, driver.ErrRevoked
+		case reply[i%batch] == renewNotHeld:
+			c.State = driver.Gone
+			c.Err = driver.ErrTaken
+		case reply[i%batch] == renewRevoked:
+			c.State = driver.Gone
+			c.Err = driver.ErrRevoked
 		case replicaErr != nil:
 			c.Err = replicaErr
 		default:
-			c.State, c.From = driver.Granted, x.ttl.Sent
+			c.State = driver.Granted
+			c.From = x.ttl.Sent
 		}
 	}
 }
 
-// renewShared renews the holds of locks that several may have, each by a script of its own.
+// renewShared is renewExclusive for shared locks and semaphore slots, with one script per claim.
 func (s *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 	exchanges := make([]exchange, len(claims))
 	requests := make([]*redisconn.Request, len(claims))
@@ -105,22 +129,26 @@ func (s *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 		x := &exchanges[i]
 		x.ttl = redisconn.NewLife(c.TTL, c.Sent)
 		e := c.Data.(*claimState)
-		// It names no key that may be missing: a Cluster that moves the slot would refuse it.
+		// The lock's key replaces the two keys of the queue, which may not exist. While a Cluster
+		// migrates the hash slot, it refuses a script that names a missing key.
 		args := append(make([]any, 0, 9), &e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders())
 		x.Request = renewSharedScript.Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, e.slot)...)
 		requests[i] = &x.Request
 	}
 	replicaErr := s.sendRenewals(ctx, claims, requests)
 	for i, c := range claims {
-		switch answer, ok := requests[i].Val().(int64); {
+		reply, ok := requests[i].Val().(int64)
+		switch {
 		case !ok:
 			c.Err = classifyError(cmp.Or(requests[i].Err(), errShortReply))
-		case answer == 0:
-			c.State, c.Err = driver.Gone, driver.ErrTaken
+		case reply == renewNotHeld:
+			c.State = driver.Gone
+			c.Err = driver.ErrTaken
 		case replicaErr != nil:
 			c.Err = replicaErr
 		default:
-			c.State, c.From = driver.Granted, exchanges[i].ttl.Sent
+			c.State = driver.Granted
+			c.From = exchanges[i].ttl.Sent
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// counters names the keys that count the tokens. A single server has one for the prefix. A
-// Cluster has one for each hash slot, since a script reaches only the keys of its lock's
-// slot.
+// counters names the keys of the counters from which acquireScript draws fencing tokens. A single
+// server keeps one counter per prefix. A Cluster keeps one per hash slot, since a script reaches only
+// the keys in its lock's slot.
 //
 //	prefixtoken       on a single server, or if the prefix has a hash tag of its own
 //	prefix{7f}:token  in a Cluster: the tag is the least number, in base 36, with the lock's slot
@@ -21,8 +21,11 @@ type counters struct {
 	tags []string // by slot
 }
 
+// key returns the key of a lock's counter. A lock always uses the same counter, so its tokens grow.
 func (c *counters) key(lockKey string) string {
-	if _, after, opened := strings.Cut(c.prefix, "{"); !c.cluster || opened && strings.Contains(after, "}") {
+	_, afterBrace, hasBrace := strings.Cut(c.prefix, "{")
+	prefixHasTag := hasBrace && strings.Contains(afterBrace, "}")
+	if !c.cluster || prefixHasTag {
 		return c.prefix + "token"
 	}
 	c.once.Do(func() { c.tags = redisconn.SlotTags(c.prefix) })
