@@ -15,48 +15,39 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// handshake checks, when the Locker is opened, whether the server can keep locks. hooked says that
-// the client may have hooks.
+// handshake checks, when the Locker is opened, whether the server can keep locks. It refuses a server
+// that may evict keys, a replica, a Sentinel, a Cluster node without a ClusterClient, and a user that
+// lacks a required permission. hooked says that the client may have hooks.
 func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
-	cluster, isCluster := s.masters, s.masters != nil
+	clusterClient := s.masters != nil
 	info, err := checkNode(ctx, s.client, o)
 	if err != nil {
 		return err
 	}
-	mode := redisconn.Mode(info)
-	s.cluster = mode == "cluster" || mode == "" && isCluster
+	mode := redisconn.Mode(info) // "" if INFO is forbidden or does not report it
+	assumeCluster := mode == "" && clusterClient
+	s.cluster = mode == "cluster" || assumeCluster
 	s.sharded = s.cluster
-	if mode == "" && !isCluster {
+	if mode == "" && !clusterClient {
 		var role string
-		if mode, role = redisconn.Hello(ctx, s.client); role == "replica" && mode != "cluster" {
+		mode, role = redisconn.Hello(ctx, s.client)
+		if role == "replica" && mode != "cluster" {
 			return fmt.Errorf("%w: %w: connect to its master, or through Sentinels", driver.ErrUnavailable, checkup.ErrReplica)
 		}
 	}
+	knownNonCluster := mode != "cluster" && mode != ""
 	switch {
 	case mode == "sentinel":
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, redisconn.IsSentinel)
-	case mode == "cluster" && !isCluster:
+	case mode == "cluster" && !clusterClient:
 		return errClusterNode
-	case isCluster && mode != "cluster" && mode != "" && cluster.Options().ReadOnly:
+	case clusterClient && knownNonCluster && s.masters.Options().ReadOnly:
 		// PUBLISH on the master does not count subscribers on a replica, so waiters would
 		// be taken for dead.
 		return fmt.Errorf("%w: a client that routes to replicas would miss release notifications: turn ReadOnly, RouteByLatency and RouteRandomly off", driver.ErrUnsupported)
 	}
-	if isCluster {
-		err = cluster.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
-			_, err := checkNode(ctx, node, o)
-			if errors.Is(err, driver.ErrUnsupported) {
-				return err
-			}
-			if err == nil && s.cluster {
-				asking, next := redisconn.Command("asking"), redisconn.Command("time") // ASKING lasts for one command
-				if redisconn.Send(ctx, node, &asking, &next); goredis.HasErrorPrefix(asking.Err(), "NOPERM") {
-					s.cannotAsk.Store(true)
-				}
-			}
-			return nil // the others can serve while this node is down
-		})
-		if err != nil {
+	if clusterClient {
+		if err := s.checkMasters(ctx, o); err != nil {
 			return err
 		}
 	}
@@ -68,24 +59,44 @@ func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 		return nil // Checkup reports missing rights
 	}
 	if hooked {
-		if err = redisconn.CheckHooks(ctx, s.client, s.keyspace.Internal()); err != nil {
+		if err := redisconn.CheckHooks(ctx, s.client, s.keyspace.Internal()); err != nil {
 			return err
 		}
 	}
 	if s.replicas.of > 0 {
-		if err = s.client.Do(ctx, "wait", 0, 0).Err(); redisconn.NotPermitted(err) {
+		if err := s.client.Do(ctx, "wait", 0, 0).Err(); redisconn.NotPermitted(err) {
 			return fmt.Errorf("replicas=%d requires WAIT: %w", s.replicas.of, classifyError(err))
 		}
 	}
 	s.pollOnly, err = redisconn.CheckRights(ctx, s.client, s.keyspace.Internal(), s.channels, o.Counter)
 	s.pollOnly = s.pollOnly || o.RawKeys
-	if !isCluster && goredis.HasErrorPrefix(err, "MOVED") {
+	if !clusterClient && goredis.HasErrorPrefix(err, "MOVED") {
 		return errClusterNode
 	}
-	if err == nil && !isCluster {
+	if err == nil && !clusterClient {
 		s.sharded, err = redisconn.CrossSlot(ctx, s.client, s.keyspace.Internal())
 	}
 	return err
+}
+
+// checkMasters refuses a ClusterClient if checkNode finds any of its masters unsupported. It also
+// records whether a master forbids ASKING.
+func (s *store) checkMasters(ctx context.Context, o Options) error {
+	return s.masters.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
+		_, err := checkNode(ctx, node, o)
+		if errors.Is(err, driver.ErrUnsupported) {
+			return err
+		}
+		if err == nil && s.cluster {
+			asking := redisconn.Command("asking")
+			next := redisconn.Command("time") // uses up ASKING, which lasts for one command
+			redisconn.Send(ctx, node, &asking, &next)
+			if goredis.HasErrorPrefix(asking.Err(), "NOPERM") {
+				s.cannotAsk.Store(true)
+			}
+		}
+		return nil // the other masters can serve while this node is down
+	})
 }
 
 // checkClient refuses a user's client that is closed, or that may spread keys over independent
@@ -97,7 +108,8 @@ func checkClient(ctx context.Context, client goredis.UniversalClient) error {
 	case *goredis.Client:
 		canceled, cancel := context.WithCancel(ctx)
 		cancel()
-		if err := inner.WithTimeout(time.Second).Ping(canceled).Err(); errors.Is(err, goredis.ErrClosed) { // the copy has no hooks
+		withoutHooks := inner.WithTimeout(time.Second) // the copy has no hooks
+		if err := withoutHooks.Ping(canceled).Err(); errors.Is(err, goredis.ErrClosed) {
 			return err
 		}
 	case nil:
@@ -125,24 +137,24 @@ func checkNode(ctx context.Context, node goredis.Cmdable, o Options) (info strin
 	return info, err
 }
 
-// recheckEviction checks the eviction policy again after the subscription has
-// connected anew, perhaps to another server. It is for a caller's client, whose new
-// connections we do not see.
+// recheckEviction checks the eviction policy again after the subscription has reconnected, perhaps
+// to a different server. It is for a user's client, whose new connections the store cannot check.
 func (s *store) recheckEviction(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	info, err := s.client.Info(ctx).Result()
 	if err != nil {
-		return // the next look, or the lock's own request, will say why
+		return // the next check, or a lock's own request, will find the problem
 	}
-	if err = redisconn.CheckEviction(info); err != nil {
+	err = redisconn.CheckEviction(info)
+	if err != nil {
 		s.evicts.Store(&err)
 	} else {
 		s.evicts.Store(nil)
 	}
 }
 
-// runWithContext returns when ctx ends even if f does not: a caller's client may ignore deadlines.
+// runWithContext returns when ctx is done even if f does not: a user's client may ignore deadlines.
 func runWithContext(ctx context.Context, f func() error) error {
 	err := await.Err(ctx, f)
 	if ctx.Err() != nil {
