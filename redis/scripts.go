@@ -7,20 +7,22 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// acquireScript takes a free lock, or one that the caller has already, so it may be carried
-// out twice. It writes in both cases, so WAIT covers both. It turns an offer to the
-// caller into a lock in the same way.
+// acquireScript takes an exclusive lock if it is free or its key already contains the claim's ID, so
+// the script is idempotent. It writes in both cases, so WAIT covers both. An offer to the claim (see
+// releaseScript) becomes a lock in the same way. The key's value is "<id> <token> <owner>".
 //
-// The key void has the acquisitions that were given up without an answer. A late copy of
-// this script does nothing for them, and a lock that a late copy of the plain SET took for
-// them counts as free.
+// A new fencing token is the counter plus one or the server's time in microseconds, whichever is
+// greater. A repeated request returns the same token, and never shortens the TTL.
 //
-// KEYS lock, queue, waiters, void [, counter]
-// ARGV id, owner, ttl, channel or "" if the caller does not queue, the life of an offer;
-// times in ms
+// The key void contains a tombstone for each claim that was freed while a Take was unanswered. A
+// late copy of this script does nothing for such a claim, and a lock that its late plain SET took
+// counts as free.
 //
-// It answers the token, or 0 without a counter. If another has the lock, it answers {the
-// lock's value, its time left, how many wait before the caller}.
+//	KEYS  lock, queue, waiters, void [, counter]
+//	ARGV  id, owner, TTL in ms, channel or "" if the claim does not queue, TTL of an offer in ms
+//
+// The reply is the token, or 0 without a counter. If a different claim holds the lock, the reply is
+// {the lock's value, its remaining TTL, the number of waiters ahead}.
 var acquireScript = redisconn.NewScript(`
 local id, owner, ttl, channel, offer = unpack(ARGV)
 if redis.call('ZRANK', KEYS[4], id) then
@@ -60,14 +62,14 @@ end
 return token
 `)
 
-// renewScript renews locks, and never shortens one: a request may come late. It leaves a
-// released lock that MinHold keeps alone, so that no ticket can resume it.
+// renewScript renews each lock whose key contains the claim's ID. It never shortens a TTL, because a
+// request may arrive late. It does not renew a released lock that MinHold keeps, so that no ticket
+// can resume that lock.
 //
-// KEYS locks
-// ARGV id and ttl in ms, of each
+//	KEYS  locks
+//	ARGV  id and TTL in ms, for each lock
 //
-// It answers for each lock 1 if the caller has it, -1 if it was taken away from the caller,
-// and 0 otherwise.
+// The reply for each lock is 1 if it was renewed, -1 if Break has revoked it, and 0 otherwise.
 var renewScript = redisconn.NewScript(`
 local answers = {}
 for i, key in ipairs(KEYS) do
@@ -88,15 +90,16 @@ end
 return answers
 `)
 
-// replicaCheck tells a replica by a write that changes nothing, and is then the refusal. After a
-// failover a connection may still lead to the old master, which may lack a lock that the new
-// one has, or have one that was released there: its word counts for nothing.
+// replicaCheck is a Lua expression that attempts a write that changes nothing. Its value is the
+// READONLY error on a replica, and false or nil on a master. After a failover, a connection may still
+// lead to the old master. That server must not report a lock as lost or held: it may lack a lock that
+// the new master granted, or still store a lock that was released there.
 const replicaCheck = `(function(reply)
       return type(reply) == 'table' and string.find(reply.err, 'READONLY', 1, true) and reply
     end)(redis.pcall('ZREM', key, ''))`
 
-// maxRequestDelay is how long a copy of a request may still arrive. It is longer than a kernel
-// goes on sending what is left of a closed connection.
+// maxRequestDelay is how long an unanswered request may still arrive. It is longer than a kernel
+// keeps retransmitting the data of a closed connection.
 const maxRequestDelay = 2 * time.Minute
 
 // QueueLife and maxRequestDelay, in ms.
@@ -105,26 +108,24 @@ var (
 	lateFor   = strconv.FormatInt(maxRequestDelay.Milliseconds(), 10)
 )
 
-// releaseScript offers the lock to the next waiter, or frees it. If the caller does not have
-// the lock, the script takes it out of the queue.
+// releaseScript offers the lock to the next waiter or deletes it, but only if its key contains the
+// claim's ID. Otherwise it removes the claim from the queue.
 //
-// An offer is the lock's key with the waiter's id and a short time to live. A message tells
-// the waiter, which then takes the lock with its own acquireScript. An offer that a dead or
-// stopped waiter does not take runs out, and the others find the lock free: each of them
-// asks by itself once in LookEvery. The script passes over waiters that have not asked for
-// long. On a single server it also passes over those that do not hear the message; in a
-// Cluster, PUBLISH counts only the subscribers of one node.
+// An offer is the lock's key with the waiter's ID and a short TTL. A message wakes the waiter, which
+// then takes the lock with its own acquireScript. An offer to a dead or stopped waiter expires, and
+// the other waiters find the lock free, because each polls once per LookEvery. The script skips
+// waiters whose queue entry has expired. On a single server it also skips waiters that do not receive
+// the message; in a Cluster, PUBLISH counts only the subscribers of one node.
 //
 // A lock that MinHold keeps gets a plus sign before its token, so that Break may delete it.
 //
-// If a request for the lock had no answer, it may still reach the server after this release,
-// and take the lock for nobody. The caller then passes the key void, in which the script leaves
-// a tombstone for the claim. A lock whose holder has a tombstone counts as free. The caller
-// also repeats the release until maxRequestDelay has passed, to delete such a lock.
+// An unanswered Take may reach the server after this release, and take the lock for an abandoned
+// claim. In that case the caller passes the key void, in which the script leaves a tombstone for the
+// claim. A lock whose holder has a tombstone counts as free. The caller also repeats the release
+// until maxRequestDelay has passed, to delete such a lock.
 //
-// KEYS lock, queue, waiters [, void]; or the lock alone, see isSlotMigrating
-// ARGV id, prefix of the channels, the result of store.listeners, how much
-// longer to keep others out, ttl of the request; times in ms
+//	KEYS  lock, queue, waiters [, void]; or the lock alone, see isSlotMigrating
+//	ARGV  id, prefix of the channels, the result of store.listeners, Keep in ms [, TTL in ms]
 //
 // The reply is one integer with two results: whether the caller held the lock, and left, the
 // time in ms during which the unanswered request may still arrive. Without void, left is 0.
@@ -163,8 +164,8 @@ end
 //
 // Each call looks at the ten oldest tombstones, and removes those that have expired. That keeps
 // the set small, because a call adds at most one. The claim's own tombstone is written by its first
-// release. It outlives any lock that the late request can take, so that lock keeps nobody out even
-// if the caller dies. A release that comes when the request can no longer arrive removes it.
+// release. It outlives any lock that the late request can take, so that lock counts as free even if
+// the caller dies. Once the request can no longer arrive, the next release removes the tombstone.
 var voiding = `if void then
   local t = redis.call('TIME')
   local now, late = t[1] * 1000 + math.floor(t[2] / 1000), ` + lateFor + `

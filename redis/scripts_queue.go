@@ -3,9 +3,12 @@ package redis
 // noChannel is the channel of a waiter that has no subscription, and polls.
 const noChannel = "-"
 
-// enqueue ends a script that found the lock held. It uses the script's id, owner, channel,
-// offer, others, held and left. The keys' time to live is never shortened: a format 1 waiter
-// does not ask again until the holder's TTL is over.
+// enqueue is the last part of a script that found the lock held. If the claim waits, enqueue adds it
+// to the queue, or renews its entry and keeps its place. It uses the script's variables id, owner,
+// channel, offer, others, held and left.
+//
+// It never shortens the TTL of the queue's keys: a waiter that uses the older format 1 does not ask
+// again until the holder's TTL has expired.
 var enqueue = `
   if channel == '' then
     local key = KEYS[2]
@@ -21,7 +24,9 @@ var enqueue = `
   return {held, left, redis.call('ZRANK', KEYS[2], id)}
 `
 
-// queueFunctions read and change the queue. They use the script's id, channels and listeners.
+// queueFunctions are the Lua functions that read and change the queue. They never grant a lock: pass
+// only writes an offer, which the waiter must take with its own request. They use the script's
+// variables id, channels and listeners.
 const queueFunctions = `
 local function leave(waiter)
   if redis.call('ZREM', KEYS[2], waiter) == 1 then

@@ -7,9 +7,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-// If several hold a lock, its key has the mark "* 0 <owner>", which keeps out callers
-// that want the lock alone. It lives as long as the last holder. The holders are in one
-// more key, a sorted set, by the end of their time:
+// The key of a shared lock or a semaphore contains the mark "* 0 <owner>", which keeps out exclusive
+// claims. The mark expires with the last holder. The holders are in a separate key, a sorted set
+// scored by their expiry:
 //
 //	prefix{name}:holders    "<id> <others> <owner>"
 //
@@ -166,13 +166,13 @@ const allowWrites = `redis.call('ZREM', KEYS[4], '')`
 
 var anyOthers = strconv.Itoa(driver.Any)
 
-// acquireSharedScript is acquireScript for a lock that several may hold. It counts the holders and
-// the waiters before the claim, and grants the lock if the claim and each of them allow
-// so many others. A slot gets the lowest free number. The answer is this number, or 0. If
-// the lock is not granted, it is that of acquireScript, with the time that the first holder
-// to end has left.
+// acquireSharedScript is acquireScript for a shared lock or a semaphore. It counts the holders and the
+// waiters ahead of the claim. It grants the lock if that count exceeds neither the claim's Others nor
+// the Others of any claim counted. A slot gets the lowest free number. The reply is this number, or 0.
+// If the lock is not granted, the reply is that of acquireScript, with the remaining TTL of the holder
+// that expires first.
 //
-// ARGV id, owner, ttl, channel or "", the life of an offer, others, prefix of the
+// ARGV id, owner, ttl, channel or "", the TTL of an offer, others, prefix of the
 // channels, listeners as for releaseScript.
 var acquireSharedScript = redisconn.NewScript(`
 local id, owner, ttl, channel, offer, others, channels, listeners = unpack(ARGV)
@@ -214,8 +214,9 @@ admit(mine and holders or holders + 1, math.min(room, tonumber(others)))
 return number or 0
 `)
 
-// renewSharedScript renews one hold of a lock that several have. It answers 1, or 0 if there is
-// none. It has no use for the queue, and is given the lock's key in its place.
+// renewSharedScript renews one holder of a shared lock or a semaphore, and never shortens its TTL. The
+// reply is 1, or 0 if the claim is not a holder. The script does not use the queue, and is given the
+// lock's key in place of the queue's keys.
 //
 // ARGV id, owner, ttl, others, slot.
 var renewSharedScript = redisconn.NewScript(`
@@ -234,7 +235,7 @@ return 1
 `)
 
 // releaseSharedScript is releaseScript for a lock that several may hold. The last holder to leave,
-// or a waiter that gives up an offer, passes the lock on like a holder that had it alone.
+// or a waiter that gives up an offer, passes the lock on like an exclusive holder.
 //
 // KEYS may have the lock's key in place of the queue's: see isSlotMigrating.
 // ARGV as of releaseScript, then others, owner, slot.
