@@ -17,14 +17,18 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-// Fencing relies only on the token's row. But Postgres grants FOR SHARE ahead of a waiting update,
-// so sharers would starve a successor. Advisory locks queue fairly, so a transaction first takes one
-// on a key for the table and resource, in the row's mode. Two shared ones show waiters its token (the
-// key XOR the token) and its idle timeout. A fourth, for its goroutine, detects nested calls.
+// Fencing relies only on the lock on the token's row. But Postgres grants FOR SHARE ahead of a waiting
+// update, so Shared transactions (sharers) would starve a later holder. Advisory locks queue fairly,
+// so a transaction takes up to four of them before it locks the row:
+//
+//   - The key, a hash of the table and the resource, is locked in the same mode as the row.
+//   - A shared lock on the key XOR the token shows the transaction's token to waiters.
+//   - A shared lock in idleClass shows its idle timeout.
+//   - A lock for its goroutine detects nested calls.
 
-// maxShown is how many resources of one transaction get advisory locks. The server's lock table
-// has room for 64 locks per connection by default.
-const maxShown = 16
+// maxAdvisoryResources is how many resources of one transaction get advisory locks. The server's
+// lock table has room for 64 locks per connection by default.
+const maxAdvisoryResources = 16
 
 // idleClass is the upper half of the advisory lock whose lower half is the idle timeout in seconds.
 const idleClass = "1768189029"
@@ -32,21 +36,25 @@ const idleClass = "1768189029"
 // The result of a try is the stored token, or one of these.
 const (
 	notTried   = ""
-	keyBusy    = "busy"
-	keyLocked  = "locked"  // but the token is stale, or the snapshot must be checked first
+	keyBusy    = "busy"    // a different transaction holds or awaits the key
+	keyLocked  = "locked"  // the key is held, but the token is stale, or the snapshot must be checked first
 	rowAwaited = "awaited" // see postgresRowWaiter
 )
 
 // Each try returns its result, a space, and {state}. See postgresRow.try for the arguments. CASE
 // fixes the order; a condition with num_nulls is never true, and is there for its effects.
 const (
-	// postgresShowGoroutine follows the key, because a waiting backend may outlive a call that timed out.
+	// postgresShowGoroutine takes the goroutine's lock. It runs only once the key is held, because a
+	// waiting backend may outlive a call that timed out.
 	postgresShowGoroutine = `WHEN num_nulls(pg_try_advisory_xact_lock(nullif(($4)::bigint, 0))) < 0 THEN NULL`
 
+	// postgresShow stores the postgresRow for DO blocks, and shows the token and the idle timeout.
 	postgresShow = `set_config('interlock.fence_wait', $6::text, true),
 		pg_try_advisory_xact_lock_shared(CASE WHEN $5::int > 0 THEN ($3)::bigint # $2::bigint END),
 		pg_try_advisory_xact_lock_shared(` + idleClass + `::bigint << 32 | nullif($5::int, 0))`
 
+	// postgresTryRaise locks the key without waiting. If that succeeds and the snapshot needs no
+	// check, it locks the row, and stores the token unless the stored token is greater.
 	postgresTryRaise = `WITH interlock_try AS (SELECT state, CASE
 		WHEN ({applies}) IS NOT TRUE THEN NULL
 		WHEN num_nulls(` + postgresShow + `) < 0 THEN NULL
@@ -58,7 +66,8 @@ const (
 	ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING token
 ) SELECT concat(coalesce((SELECT token::text FROM interlock_raised), result), ' ', state) FROM interlock_try`
 
-	// postgresTryShare locks nothing unless the stored token is ours.
+	// postgresTryShare locks nothing unless the stored token equals the caller's. It reads the token
+	// again with FOR SHARE, because a later holder may have raised it since the first read.
 	postgresTryShare = `SELECT concat(CASE WHEN {applies} THEN coalesce((SELECT CASE
 	WHEN token <> $2::bigint THEN token::text
 	WHEN num_nulls(` + postgresShow + `,
@@ -70,7 +79,8 @@ END FROM {table} WHERE resource = $1::bytea), '0') END, ' ', state) FROM (SELECT
 )
 
 // postgresRowWaiter finds a transaction that waits for a row of the table without having queued
-// for the key: one of an early release, without an idle timeout, or beyond maxShown.
+// for the key. Such a transaction comes from an early version of this package, has no idle timeout,
+// or is beyond maxAdvisoryResources.
 const postgresRowWaiter = `EXISTS (SELECT FROM pg_catalog.pg_locks w
 	WHERE CASE WHEN w.locktype = 'tuple' AND w.relation = to_regclass($6::text::json->>'table') THEN pg_blocking_pids(w.pid) && ARRAY(
 		SELECT pid FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 1 AND granted
@@ -80,9 +90,10 @@ const postgresRowWaiter = `EXISTS (SELECT FROM pg_catalog.pg_locks w
 // server's whole lock table, which is too slow for every transaction.
 const searchInterval = 250 * time.Millisecond
 
-// lastSearch has the interval of the last search, for each group of keys.
+// lastSearch contains the number of the interval of the last search, for each group of keys.
 var lastSearch [16]atomic.Int64
 
+// searchIsDue returns true once per searchInterval for the key's group, and records the search.
 func searchIsDue(key int64) bool {
 	now := time.Now().UnixNano() / int64(searchInterval)
 	return lastSearch[uint64(key)%uint64(len(lastSearch))].Swap(now) != now
@@ -92,28 +103,34 @@ func searchIsDue(key int64) bool {
 // each try stores it for them in the setting interlock.fence_wait.
 type postgresRow struct {
 	resource     string
-	mayHaveKey   bool
+	mayHaveKey   bool          // the transaction may already hold the key
 	Table        string        `json:"table"`
 	HexResource  string        `json:"resource"`
 	Token        int64         `json:"token"`
-	Key          int64         `json:"key"`  // 0 if it takes no advisory locks
-	Idle         int64         `json:"idle"` // in seconds; 0 if it neither ends others nor may be ended
+	Key          int64         `json:"key"`  // 0 if the check takes no advisory locks
+	Idle         int64         `json:"idle"` // in seconds; with 0, it terminates no backend and is not terminated
 	GoroutineKey int64         `json:"goroutineKey"`
-	Transferable bool          `json:"transferable"` // it does not keep GoroutineKey
+	Transferable bool          `json:"transferable"` // the transaction does not hold GoroutineKey
 	Shared       bool          `json:"shared"`
-	Reads        bool          `json:"reads"`  // so an exclusive one must check its snapshot
-	Waited       time.Duration `json:"waited"` // for the key
-	Ended        []int64       `json:"ended"`  // silentBackend.Since of those that it has tried to end
+	Reads        bool          `json:"reads"`  // it may read data, so an exclusive check verifies the snapshot
+	Waited       time.Duration `json:"waited"` // how long it has waited for the key
+	Ended        []int64       `json:"ended"`  // silentBackend.Since of the backends that it tried to terminate
 }
 
-// processID tells this process's goroutines from those of others.
+// processID distinguishes goroutines that have the same ID in different processes.
 var processID = rand.Text()
 
 func newPostgresRow(mode Mode, table, resource string, token lock.Token, idle int64) *postgresRow {
 	return &postgresRow{
-		Table: table, resource: resource, HexResource: hex.EncodeToString([]byte(resource)),
-		Token: int64(token), Key: advisoryKey("interlock fence " + table + " " + resource), Idle: idle,
-		Transferable: mode&Transferable != 0, Shared: mode.Shares(), Reads: mode&RaiseOnly == 0,
+		resource:     resource,
+		Table:        table,
+		HexResource:  hex.EncodeToString([]byte(resource)),
+		Token:        int64(token),
+		Key:          advisoryKey("interlock fence " + table + " " + resource),
+		Idle:         idle,
+		Transferable: mode&Transferable != 0,
+		Shared:       mode.Shares(),
+		Reads:        mode&RaiseOnly == 0,
 	}
 }
 
@@ -122,7 +139,8 @@ func advisoryKey(text string) int64 {
 	return int64(binary.BigEndian.Uint64(sum[:]))
 }
 
-// try locks the row unless the key is busy. With a Table, it also runs that one's postgresPrepare.
+// try attempts to lock the key and the row in one statement, without waiting for the key. If prepare
+// is not nil, the statement first runs postgresPrepare for that table, and state is its reply.
 func (r *postgresRow) try(ctx context.Context, tx Conn, prepare *Table) (result, state string, err error) {
 	// The sign bit keeps waiters from taking this key for a token.
 	r.GoroutineKey = r.Key ^ (advisoryKey(fmt.Sprintln(processID, goroutineID(), r.Token)) | math.MinInt64)
@@ -135,17 +153,24 @@ func (r *postgresRow) try(ctx context.Context, tx Conn, prepare *Table) (result,
 		goroutineKey = 0
 	}
 	args := []any{[]byte(r.resource), r.Token, r.Key, goroutineKey, r.Idle, string(setting)}
-	query, table, waiter := postgresTryRaise, r.Table, "false"
+	query := postgresTryRaise
+	waiter := "false"
 	if r.Shared {
 		query = postgresTryShare
-		if !r.mayHaveKey && searchIsDue(r.Key) { // two that share the key would deadlock after rowAwaited
+		// After rowAwaited a transaction locks the key exclusively. Two transactions that already
+		// share the key would then deadlock, so they do not search.
+		if !r.mayHaveKey && searchIsDue(r.Key) {
 			waiter = postgresRowWaiter
 		}
 	}
-	setUp, applies := "''::text", "true"
+	table := r.Table
+	setUp := "''::text"
+	applies := "true"
 	if prepare != nil {
-		setUp, applies = postgresPrepareInTry, postgresAsAssumed
-		table, args = prepare.Name, append(args, prepare.unqualified())
+		table = prepare.Name
+		setUp = postgresPrepareInTry
+		applies = postgresAsAssumed
+		args = append(args, prepare.unqualified())
 	}
 	for _, part := range [][2]string{{"{waiter}", waiter}, {"{applies}", applies}, {"{state}", setUp}, {"{table}", table}} {
 		query = strings.ReplaceAll(query, part[0], part[1])
@@ -156,7 +181,9 @@ func (r *postgresRow) try(ctx context.Context, tx Conn, prepare *Table) (result,
 	return result, state, err
 }
 
-// lock goes on from the result of a try until it has the row. It returns the token, or 0 without a row.
+// lock continues from the result of a try: it waits for the key, checks the snapshot if necessary, and
+// locks the row. It returns the stored token, or 0 without a row. The row is locked whenever the
+// returned token equals r.Token.
 func (r *postgresRow) lock(ctx context.Context, tx Conn, result string, hasSnapshot bool) (highest int64, err error) {
 	for err == nil {
 		switch result {
@@ -165,16 +192,17 @@ func (r *postgresRow) lock(ctx context.Context, tx Conn, result string, hasSnaps
 		case keyBusy:
 			result, err = r.wait(ctx, tx)
 		case rowAwaited: // queue for the key in the waiter's place, which stops new sharers
-			r.Shared, r.Reads = false, false
+			r.Shared = false
+			r.Reads = false
 			result = notTried
 		case keyLocked:
 			if hasSnapshot && r.Reads {
-				err = r.checkSnapshot(ctx, tx)
+				if err := r.checkSnapshot(ctx, tx); err != nil {
+					return 0, err
+				}
 			}
-			if err == nil {
-				return Postgres.For(r.Table).raise(ctx, tx, []byte(r.resource), r.Token)
-			}
-		default:
+			return Postgres.For(r.Table).raise(ctx, tx, []byte(r.resource), r.Token)
+		default: // the stored token
 			return strconv.ParseInt(result, 10, 64)
 		}
 	}

@@ -8,16 +8,17 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
-// Above READ COMMITTED, a transaction has its snapshot before it locks the token's row. If an
+// Above READ COMMITTED, a transaction takes its snapshot before it locks the token's row. If an
 // Exclusive transaction commits in between, it has changed the row, and Postgres refuses the lock.
-// A Shared one changes nothing, so its writes would be missed.
+// A Shared transaction does not change the row, so the snapshot would miss its writes unnoticed.
 //
-// But Postgres records the last transactions that locked a row in its xmax, and forgets one only
-// when another locks the row after its end. So if those had ended before the snapshot, all had.
-// That needs nothing from the sharers, which may be of any release. VACUUM can clear xmax, though.
+// But Postgres records in a row's xmax the last transactions that locked the row. It drops a
+// transaction from xmax only when the row is locked again after that transaction has finished. So if
+// the transactions in xmax finished before the snapshot, all earlier lockers did too. This needs no
+// help from the sharers, which may run any version of this package. VACUUM can clear xmax, though.
 
 // postgresCheckSnapshot locks the row, and fails if the snapshot may miss a sharer's writes. The
-// caller has the advisory key if it can, so that nobody locks the row while xmax is being read.
+// caller holds the advisory key if it can, so that no sharer locks the row while xmax is being read.
 const postgresCheckSnapshot = `DO $$ DECLARE
 	args jsonb := current_setting('interlock.fence_wait');
 	tokens regclass := args->>'table';
@@ -76,20 +77,24 @@ BEGIN
 	RAISE serialization_failure USING MESSAGE = 'could not serialize access: another fenced transaction has ended since this one began; retry the transaction';
 END $$`
 
-// While Shared transactions overlap, postgresCheckSnapshot would fail on every retry. So after it
-// has failed, this process pauses new ones for the resource, until a retry has passed or a time is up.
+// paused contains the resources for which this process delays new Shared transactions. While Shared
+// transactions overlap, postgresCheckSnapshot would fail on every retry. So a failure pauses the
+// resource until a retry has passed or the pause expires.
 var paused expiringSet
 
 const (
-	minPause = 500 * time.Millisecond // for the caller to begin again
+	minPause = 500 * time.Millisecond // leaves the caller time to retry
 	maxPause = 5 * time.Second
 )
 
 // errPaused makes WriteShared return its connection, which the retry may need, and wait.
 var errPaused = errors.New("shared transactions are paused for an exclusive one; retry")
 
+// checkSnapshot returns a serialization failure if the snapshot of tx may miss a sharer's writes, and
+// then pauses the resource.
 func (r *postgresRow) checkSnapshot(ctx context.Context, tx Conn) error {
-	start, key := time.Now(), callKey{resource: r.resource}
+	start := time.Now()
+	key := callKey{resource: r.resource}
 	err := tx.Exec(ctx, postgresCheckSnapshot)
 	if err == nil {
 		paused.remove(key)
