@@ -124,18 +124,13 @@ func (s *pendingSession) awaitProbeFreed(ctx context.Context, key, locked string
 	began := driver.Now()
 	for {
 		row, err := pgconnect.QueryRow(ctx, s.pg, "SELECT CASE WHEN pid = pg_backend_pid() THEN pg_advisory_unlock("+key+") END "+locked)
-		if err == nil {
-			if len(row) == 0 {
-				return nil
-			}
-			inherited := row[0] != nil
-			if inherited || driver.Now().Sub(began) > resetTimeout {
-				err = errPooler
-			}
-		}
-		time.Sleep(5 * time.Millisecond)
-		if err != nil {
+		if err != nil || len(row) == 0 {
 			return err
 		}
+		inherited := row[0] != nil
+		if inherited || driver.Now().Sub(began) > resetTimeout {
+			return errPooler
+		}
+		time.Sleep(5 * time.Millisecond)
 	}
 }
