@@ -123,11 +123,14 @@ func (n *node) open(ctx context.Context) error {
 func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) error {
 	sent := driver.Now()
 	look := c.Pipeline()
-	said, at, clock := look.Info(ctx), look.Get(ctx, n.mark), look.Time(ctx)
-	if _, err := look.Exec(ctx); err != nil && said.Val() == "" {
+	infoReply := look.Info(ctx)
+	markReply := look.Get(ctx, n.mark)
+	clock := look.Time(ctx)
+	if _, err := look.Exec(ctx); err != nil && infoReply.Val() == "" {
 		return err
 	}
-	got, info := driver.Now(), said.Val()
+	got := driver.Now()
+	info := infoReply.Val()
 	hello, err := askHello(ctx, c, info)
 	if err != nil {
 		return err
@@ -135,7 +138,7 @@ func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) 
 	if err := n.checkServer(info, hello); err != nil {
 		return &handshakeError{err}
 	}
-	mark, err := at.Result()
+	mark, err := markReply.Result()
 	if err = cmp.Or(clock.Err(), err); err != nil && !errors.Is(err, goredis.Nil) {
 		return err
 	}
@@ -147,7 +150,8 @@ func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) 
 	n.unmarked.Store(readOnly && !marked)
 	if !marked {
 		durable := "0" // also if the user may not call CONFIG
-		if set, err := c.ConfigGet(ctx, "*append*").Result(); err == nil && former == "" && set["appendonly"] == "yes" && set["appendfsync"] == "always" && set["no-appendfsync-on-rewrite"] != "yes" {
+		config, err := c.ConfigGet(ctx, "*append*").Result()
+		if err == nil && former == "" && syncsEveryWrite(config) {
 			durable = "1"
 		}
 		var unique string // tells servers without a run_id apart
@@ -162,6 +166,11 @@ func (n *node) handshake(ctx context.Context, c goredis.Cmdable, readOnly bool) 
 	}
 	n.quarantine.observeMark(mark, sample{sent, got, time.Duration(clock.Val().UnixMicro()) * time.Microsecond})
 	return nil
+}
+
+// syncsEveryWrite reports whether a server with this configuration keeps all its data in a crash.
+func syncsEveryWrite(config map[string]string) bool {
+	return config["appendonly"] == "yes" && config["appendfsync"] == "always" && config["no-appendfsync-on-rewrite"] != "yes"
 }
 
 // expectedMark returns the mark that markScript would write.
