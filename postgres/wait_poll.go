@@ -134,7 +134,8 @@ func (p *poller) pause() time.Duration {
 	if p.hurry {
 		return minPause
 	}
-	pause, least := maxPause, minPause
+	pause := maxPause
+	least := minPause
 	if p.place == nil {
 		least = behindPause
 	}

@@ -30,7 +30,8 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 	errs := s.askAll(ctx, func(ctx context.Context, n *node) error { return n.open(ctx) })
 	var down, refused []error
 	var waits []time.Duration
-	runs, samples := make(map[string]string), make([]sample, len(s.nodes))
+	runs := make(map[string]string)
+	samples := make([]sample, len(s.nodes))
 	for i, n := range s.nodes {
 		err := errs[i]
 		switch {
@@ -49,7 +50,8 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		if other, twice := runs[run]; twice {
 			return duplicateServerError(other, n.addr)
 		}
-		runs[run], samples[i] = n.addr, seen
+		runs[run] = n.addr
+		samples[i] = seen
 		waits = append(waits, wait)
 	}
 	if s.refusalDecides(ctx, len(refused)) {
