@@ -133,6 +133,7 @@ var plan = []stage{
 		{in: "test/sim", run: "Simulator$|^TestWorlds$", env: []string{"INTERLOCK_SIM=20s"}, mode: noRace},
 		{in: "test/sim", skip: long + "|FindsPlantedFlaws", env: []string{"INTERLOCK_SIM=10s"}},
 	}},
+	{"model", fullTier(), []step{{script: command("scripts/model")}}},
 	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
 	{"acceptance", fullTier(), []step{suite("acceptance", "", scenarios+"|"+periods+"|"+subcommands+"|"+moves+"|"+spread+"|"+spreadUptime)}},
 	{"scenarios", fullTier(), []step{suite("acceptance", scenarios, "")}},
