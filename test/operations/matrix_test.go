@@ -121,8 +121,12 @@ func (s spec) weight() int {
 		return weight(s.setup)
 	case !s.under(ManyLocks):
 		return max(weight(s.setup), 2)
-	case onPage("kubernetes", "s3")(s.setup):
+	case onPage("s3")(s.setup): // freeing its locks in time takes 200 writes a second, and two processors
+		return 12 * weight(s.setup)
+	case onPage("kubernetes")(s.setup):
 		return 6 * weight(s.setup)
+	case onPage("redlock")(s.setup): // each of three servers renews every lock
+		return 18 * weight(s.setup)
 	}
 	return 3 * max(weight(s.setup), 2)
 }
