@@ -166,6 +166,11 @@ func TestWait_StoppedPollerIsPassed(t *testing.T) {
 	stopped := busyPoller(t, url+"&ttl=10m")
 	go func() { _, _ = stopped.Acquire(expect.Context(t), "n") }()
 	waitsFor(t, admin, "n", 2)
+	// A try in flight could run after the release, and make the poller the holder. The poller sends
+	// one request at a time, so none is in flight once the proxy holds the next.
+	sent := p.Requests()
+	p.HoldRequestsAfter(0)
+	within(t, 15*time.Second, "the poller's next request", func() bool { return p.Requests() > sent })
 	p.SetMode(faultproxy.Blackhole)
 	defer p.Close()
 	must(t, h.Release(t.Context()))
