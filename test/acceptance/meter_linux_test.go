@@ -69,14 +69,14 @@ type meter struct {
 	began   time.Time
 	done    chan struct{}
 
-	mu   sync.Mutex
-	peak cost
+	sampler sync.WaitGroup
+	peak    cost // belongs to the sampler until that has ended
 }
 
 func startMeter(servers *serverSet) *meter {
 	runtime.GC()
 	m := &meter{servers: servers, before: cost{cpu: servers.cpu(), mebibytes: heapAndStacks()}, began: time.Now(), done: make(chan struct{})}
-	go func() {
+	m.sampler.Go(func() {
 		for {
 			select {
 			case <-time.After(100 * time.Millisecond):
@@ -85,13 +85,11 @@ func startMeter(servers *serverSet) *meter {
 				return
 			}
 		}
-	}()
+	})
 	return m
 }
 
 func (m *meter) sample() cost {
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.peak.mebibytes = max(m.peak.mebibytes, heapAndStacks()-m.before.mebibytes)
 	m.peak.connections = max(m.peak.connections, m.servers.sockets()-m.servers.idleSockets)
 	return m.peak
@@ -100,6 +98,7 @@ func (m *meter) sample() cost {
 func (m *meter) stop() cost {
 	took := time.Since(m.began)
 	close(m.done)
+	m.sampler.Wait()
 	c := m.sample()
 	c.time, c.cpu = took, m.servers.cpu()-m.before.cpu
 	return c
