@@ -35,6 +35,9 @@ var errUsage = errors.New("usage: inventory migrate | restock SKU N | reserve SK
 // timeout limits the start-up, and each command or request.
 const timeout = time.Minute
 
+// maxConnections keeps a peak from using up the database's connections.
+const maxConnections = 10
+
 func main() {
 	log.SetFlags(0)
 	configFile := cmp.Or(os.Getenv("LOCKS_FILE"), "locks.yaml")
@@ -62,12 +65,18 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 		return err
 	}
 	defer db.Close()
+	db.SetMaxOpenConns(maxConnections)
+	db.SetMaxIdleConns(maxConnections)
 	repo := Postgres{DB: db}
 	if args[0] == "migrate" {
 		return repo.Migrate(limited)
 	}
 
-	locks, err := openLocks(limited, configFile, lock.Logger(slog.Default()))
+	opts, err := lockOptions(args[0])
+	if err != nil {
+		return err
+	}
+	locks, err := openLocks(limited, configFile, opts...)
 	if err != nil {
 		return err
 	}
@@ -99,6 +108,19 @@ func dispatch(ctx context.Context, out io.Writer, service *Service, args []strin
 		return service.Restock(ctx, sku, quantity)
 	}
 	return service.Reserve(ctx, Reservation{OrderID: args[3], SKU: sku, Quantity: quantity})
+}
+
+// lockOptions gives the server a MaxWait, so that a buyer who gets the lock has time left to use it.
+func lockOptions(command string) ([]lock.SetupOption, error) {
+	opts := []lock.SetupOption{lock.Logger(slog.Default())}
+	if command != "serve" {
+		return opts, nil
+	}
+	maxWait, err := time.ParseDuration(cmp.Or(os.Getenv("MAX_WAIT"), "5s"))
+	if err != nil || maxWait <= 0 || maxWait >= timeout {
+		return nil, fmt.Errorf("MAX_WAIT must be a positive duration below %v, such as 500ms", timeout)
+	}
+	return append(opts, lock.MaxWait(maxWait)), nil
 }
 
 func openLocks(ctx context.Context, path string, opts ...lock.SetupOption) (*config.Set, error) {

@@ -20,11 +20,7 @@ func serve(ctx context.Context, out io.Writer, service *Service, addr string) er
 	}
 	fmt.Fprintf(out, "listening at http://%s\n", listener.Addr())
 
-	mux := http.NewServeMux()
-	mux.Handle("POST /restock/{sku}/{quantity}", handler(service, "restock"))
-	mux.Handle("POST /reserve/{sku}/{quantity}/{order}", handler(service, "reserve"))
-	mux.Handle("GET /report/{sku}", handler(service, "report"))
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: timeout}
+	server := &http.Server{Handler: routes(service), ReadHeaderTimeout: timeout}
 
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()
@@ -38,15 +34,31 @@ func serve(ctx context.Context, out io.Writer, service *Service, addr string) er
 	}
 }
 
-func handler(service *Service, command string) http.HandlerFunc {
+func routes(service *Service) http.Handler {
+	limit := &limiter{byKind: make(map[requestKind]int)}
+	mux := http.NewServeMux()
+	mux.Handle("POST /restock/{sku}/{quantity}", handler(service, limit, "restock"))
+	mux.Handle("POST /reserve/{sku}/{quantity}/{order}", handler(service, limit, "reserve"))
+	mux.Handle("GET /report/{sku}", handler(service, limit, "report"))
+	return mux
+}
+
+func handler(service *Service, limit *limiter, command string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		args := []string{command, r.PathValue("sku"), r.PathValue("quantity"), r.PathValue("order")}
-		if err := dispatch(ctx, w, service, args); err != nil {
-			http.Error(w, err.Error(), httpStatus(err))
+		sku := r.PathValue("sku")
+		args := []string{command, sku, r.PathValue("quantity"), r.PathValue("order")}
+		err := limit.do(requestKind{command, sku}, func() error { return dispatch(ctx, w, service, args) })
+		if err == nil {
+			return
 		}
+		status := httpStatus(err)
+		if status == http.StatusServiceUnavailable {
+			w.Header().Set("Retry-After", "1")
+		}
+		http.Error(w, err.Error(), status)
 	}
 }
 
@@ -60,7 +72,7 @@ func httpStatus(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, lock.ErrLost), errors.Is(err, fence.ErrUnconfirmed):
 		return http.StatusInternalServerError // the write may have been committed
-	case errors.Is(err, fence.ErrStale), errors.Is(err, lock.ErrHeld), errors.Is(err, lock.ErrUnavailable):
+	case errors.Is(err, errBusy), errors.Is(err, fence.ErrStale), errors.Is(err, lock.ErrHeld), errors.Is(err, lock.ErrUnavailable):
 		return http.StatusServiceUnavailable // nothing was written, so another instance may try
 	}
 	return http.StatusInternalServerError

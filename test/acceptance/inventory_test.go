@@ -74,7 +74,7 @@ func (w *warehouse) save(config string) string {
 
 func (w *warehouse) launch(locksFile string) *process {
 	cmd := exec.Command(inventory, "serve", "127.0.0.1:0")
-	cmd.Env = []string{"LOCKS_FILE=" + locksFile}
+	cmd.Env = []string{"LOCKS_FILE=" + locksFile, "MAX_WAIT=59s"} // the customers do not retry
 	return w.start(cmd)
 }
 

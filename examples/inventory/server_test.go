@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock"
+)
+
+// stalled is a Repository without stock, whose Load waits for ctx if the SKU begins with "hot".
+type stalled struct{ Repository }
+
+func (stalled) Load(ctx context.Context, _ lock.Token, _, sku string) (available, reserved int, err error) {
+	if strings.HasPrefix(sku, "hot") {
+		<-ctx.Done()
+	}
+	return 0, 0, ErrUnknownSKU
+}
+
+func stalledServer(t *testing.T, maxWait string) http.Handler {
+	t.Setenv("MAX_WAIT", maxWait)
+	opts, err := lockOptions("serve")
+	must(t, err)
+	return routes(shop{configFile: configWith(t, "memory://"+rand.Text())}.instance(t, stalled{}, opts...))
+}
+
+func reserve(ctx context.Context, server http.Handler, sku string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	server.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/reserve/"+sku+"/1/order", http.NoBody))
+	return w
+}
+
+// wantOneRefused sends n orders at once, spread over some SKUs, and checks the first answer.
+func wantOneRefused(t *testing.T, server http.Handler, n, skus int, reason string) (hangUp func()) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	answers := make(chan *httptest.ResponseRecorder, n)
+	var buyers sync.WaitGroup
+	for i := range n {
+		buyers.Go(func() { answers <- reserve(ctx, server, fmt.Sprint("hot-", i%skus)) })
+	}
+	w := <-answers
+	retryLater := w.Code == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "1"
+	if !retryLater || !strings.Contains(w.Body.String(), reason) {
+		t.Errorf("got %d, %v, %q; want 503, Retry-After and %q", w.Code, w.Header(), w.Body, reason)
+	}
+	return func() {
+		cancel()
+		buyers.Wait()
+	}
+}
+
+func wantAdmitted(t *testing.T, server http.Handler) {
+	t.Helper()
+	if w := reserve(t.Context(), server, "other"); w.Code != http.StatusNotFound {
+		t.Errorf("an order for an unknown SKU got %d, %q; want 404", w.Code, w.Body)
+	}
+}
+
+func TestServe_NoTurn_AsksToRetry(t *testing.T) {
+	hangUp := wantOneRefused(t, stalledServer(t, "100ms"), 2, 1, "100ms")
+	hangUp()
+}
+
+func TestServe_CrowdForOneSKU_LeavesRoomForOthers(t *testing.T) {
+	server := stalledServer(t, "50s")
+	hangUp := wantOneRefused(t, server, maxRequestsPerSKU+1, 1, errBusy.Error())
+	wantAdmitted(t, server)
+	hangUp()
+}
+
+func TestServe_TooManyRequests_RefusesUntilTheyEnd(t *testing.T) {
+	server := stalledServer(t, "50s")
+	hangUp := wantOneRefused(t, server, maxRequests+1, maxRequests, errBusy.Error())
+	hangUp()
+	wantAdmitted(t, server)
+}
+
+func TestServe_InvalidMaxWait_IsRefused(t *testing.T) {
+	for _, value := range []string{"5", "0s", "-1s", "1m"} {
+		t.Setenv("MAX_WAIT", value)
+		if _, err := lockOptions("serve"); err == nil {
+			t.Errorf("MAX_WAIT=%s was accepted", value)
+		}
+	}
+}
