@@ -81,8 +81,10 @@ type Options struct {
 	// In a URL: eviction=allow.
 	AllowEviction bool
 
-	// Counter gives each exclusive lock a fencing token of the level [lock.FencingVolatile], at
-	// the cost of a second round trip. In a URL: fencing=counter.
+	// Counter gives each exclusive lock a fencing token of the level [lock.FencingVolatile]. That
+	// costs a second round trip if requests overtake each other, even for different names, or if
+	// this machine's clock is 10 ms ahead of the servers' or 100 ms behind.
+	// In a URL: fencing=counter.
 	Counter bool
 
 	// RawKeys makes a lock's key exactly Prefix and its name, so that Interlock and redsync

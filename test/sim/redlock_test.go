@@ -50,6 +50,27 @@ func TestRedlockToken_ServersAreWiped(t *testing.T) {
 	}
 }
 
+func TestRedlockToken_FreeLock_TakesOneRoundTrip(t *testing.T) {
+	r := runScript(t, 2, Options{Servers: 3, Lines: 40}, func(w *World) {
+		w.counts = true
+		c := w.open()
+		const oneWay = 40 * time.Millisecond
+		for _, l := range c.links {
+			l.lengthen(oneWay)
+		}
+		c.cycle() // makes the connections
+		time.Sleep(time.Second)
+		began := time.Now()
+		token, _ := c.acquire(time.Second).Token()
+		if took := time.Since(began); token == 0 || took >= 4*oneWay {
+			w.fail(RuleReach, "a", "token %d took %v, with %v each way", token, took, oneWay)
+		}
+	})
+	if r.Failure != nil {
+		t.Error(r.Failure)
+	}
+}
+
 // acquire waits for the lock "a". It returns nil after a failure.
 func (c *client) acquire(timeout time.Duration, opts ...lock.Option) *lock.Handle {
 	return c.acquireName("a", timeout, opts...)
