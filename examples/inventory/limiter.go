@@ -8,8 +8,8 @@ import (
 // Limits on the requests in flight. Without the first, a peak would slow all requests until each
 // times out. Without the second, the buyers of one SKU would use up the first.
 const (
-	maxRequests       = 200
-	maxRequestsPerSKU = 50
+	maxRequests       = 64
+	maxRequestsPerSKU = 32
 )
 
 var errBusy = errors.New("too many requests in flight")
