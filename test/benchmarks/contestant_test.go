@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -36,6 +37,8 @@ type contestant struct {
 type options struct {
 	ttl     time.Duration
 	rtt     time.Duration
+	poll    time.Duration                                   // of the contestants that poll; 0 is pollEvery
+	tries   int                                             // of redsync; 0 for as many as its ctx allows
 	callers int                                             // goroutines that use it at once
 	renew   bool                                            // held locks are renewed
 	dial    func(context.Context, string) (net.Conn, error) // nil: the client's own way
@@ -69,7 +72,8 @@ var (
 	}}
 	redislockPeer = contestant{name: "bsm/redislock, 5 ms poll", open: func(_ context.Context, addr string, o options) (client, error) {
 		c := newGoRedis(addr, o)
-		return redislockClient{redislock.New(c), c, o}, nil
+		waits := &redislock.Options{RetryStrategy: redislock.LinearBackoff(cmp.Or(o.poll, pollEvery))}
+		return redislockClient{redislock.New(c), c, o, waits}, nil
 	}}
 	redsyncPeer = contestant{name: "redsync, 5 ms poll", open: func(_ context.Context, addr string, o options) (client, error) {
 		c := newGoRedis(addr, o)
@@ -127,14 +131,12 @@ type redislockClient struct {
 	l *redislock.Client
 	c *goredis.Client
 	o options
+
+	waits *redislock.Options // makes Obtain wait for as long as its ctx lasts; it does not wait by default
 }
 
-// redislockTries makes Obtain wait for as long as its ctx lasts; it does not
-// wait by default.
-var redislockTries = &redislock.Options{RetryStrategy: redislock.LinearBackoff(pollEvery)}
-
 func (c redislockClient) acquire(ctx context.Context, name string) (hold, error) {
-	l, err := c.l.Obtain(ctx, name, c.o.ttl, redislockTries)
+	l, err := c.l.Obtain(ctx, name, c.o.ttl, c.waits)
 	if err != nil || !c.o.renew {
 		return l, err
 	}
@@ -150,7 +152,7 @@ type redsyncClient struct {
 }
 
 func (c redsyncClient) acquire(ctx context.Context, name string) (hold, error) {
-	m := c.r.NewMutex(name, redsync.WithExpiry(c.o.ttl), redsync.WithTries(1<<20), redsync.WithRetryDelay(pollEvery))
+	m := c.r.NewMutex(name, redsync.WithExpiry(c.o.ttl), redsync.WithTries(cmp.Or(c.o.tries, 1<<20)), redsync.WithRetryDelay(cmp.Or(c.o.poll, pollEvery)))
 	err := m.LockContext(ctx)
 	if err != nil || !c.o.renew {
 		return redsyncHold{m}, err

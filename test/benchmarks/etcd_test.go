@@ -85,6 +85,7 @@ func BenchmarkEtcd(b *testing.B) {
 		handOff(etcdHandOffTable),
 		contend(etcdContendedTable, 8),
 		contend(etcdHoldTable, 8),
+		sale(etcdSale),
 	)
 }
 

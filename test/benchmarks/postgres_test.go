@@ -55,6 +55,7 @@ func BenchmarkPostgres(b *testing.B) {
 		handOff(pgHandOffTable),
 		contend(pgContendedTable, 8),
 		contend(pgHoldTable, 8),
+		sale(pgSale),
 		besideLocks(url, contend(pgBesideTable, 8)),
 	)
 }
@@ -149,7 +150,12 @@ func openEach(open func(context.Context, string, options) (client, error)) func(
 }
 
 func (c eachClient) acquire(ctx context.Context, name string) (hold, error) {
-	own := <-c
+	var own client
+	select {
+	case own = <-c:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	h, err := own.acquire(ctx, name)
 	if err != nil {
 		c <- own

@@ -19,5 +19,6 @@ func BenchmarkRedis(b *testing.B) {
 		contend(contendedTable, 8),
 		contend(crowdTable, 32),
 		contend(holdTable, 8),
+		sale(redisSale),
 	)
 }

@@ -77,6 +77,7 @@ func BenchmarkRedlock(b *testing.B) {
 		handOff(redlockHandOff),
 		contend(redlockCrowd, 8),
 		contend(redlockHold, 8),
+		sale(redlockSale),
 		pairAfter(redlockHanging, 2*pairSlice, pauseOne), // last, so that no other Locker meets the fault
 	)
 }

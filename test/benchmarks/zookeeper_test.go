@@ -52,6 +52,7 @@ func BenchmarkZooKeeper(b *testing.B) {
 		handOff(zkHandOffTable),
 		contend(zkContendedTable, 8),
 		contend(zkHoldTable, 8),
+		sale(zkSale),
 	)
 }
 
