@@ -180,5 +180,7 @@ func oneAtATime(c contestant) contestant {
 type uncanceledClient struct{ client }
 
 func (c uncanceledClient) acquire(ctx context.Context, name string) (hold, error) {
-	return c.client.acquire(context.WithoutCancel(ctx), name)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	return c.client.acquire(ctx, name)
 }
