@@ -126,7 +126,7 @@ func kubeThrottle(c *Cell) {
     resourceRules: [{verbs: ["*"], apiGroups: ["*"], resources: [leases], namespaces: ["*"]}]}]}}`, nil)
 	rejected := regexp.MustCompile(`apiserver_flowcontrol_rejected_requests_total\{flow_schema="narrow"`)
 	c.AwaitRenewals()
-	c.CheckNewLocks()
+	c.CheckOpenLockers() // a one-shot run fails if Retry-After exceeds the timeout of its try
 	c.Await("a 429", func() bool {
 		metrics, err := kubeOf(c).Do(c.Bounded(), http.MethodGet, "/metrics", "")
 		return err == nil && rejected.MatchString(metrics)
