@@ -45,6 +45,7 @@ type busyHolder struct {
 	Call    string `json:"call"`
 	Item    item   `json:"item"`
 	Writers int    `json:"writers"`
+	Recheck bool   `json:"recheck"` // the function calls Check again
 
 	timeout time.Duration // of each call of its successor; 0 for none
 }
@@ -87,7 +88,7 @@ func (h busyHolder) connect(ctx context.Context) (update, error) {
 	db.SetMaxOpenConns(h.Writers)
 	db.SetMaxIdleConns(h.Writers)
 	d := map[string]fence.SQL{"pgx": fence.Postgres, "mysql": fence.MySQL}[h.Client].IdleTimeout(frozenTTL)
-	return h.through(callsOn(db, d.Write, d.WriteShared, nil, nil, nil), statement), nil
+	return h.through(callsOn(db, d.Write, d.WriteShared, d.Check, nil, nil), statement), nil
 }
 
 func (h busyHolder) through(calls fencedCalls, statement string) update {
@@ -99,7 +100,14 @@ func (h busyHolder) through(calls fencedCalls, statement string) update {
 			}
 			raised.Store(true)
 		}
-		return calls[h.Call](ctx, h.Item.resource(), token, func(tx openTx) error { return thenWork(tx.exec(ctx, statement), work) })
+		return calls[h.Call](ctx, h.Item.resource(), token, func(tx openTx) error {
+			if h.Recheck {
+				if err := tx.recheck["Check"](); err != nil {
+					return err
+				}
+			}
+			return thenWork(tx.exec(ctx, statement), work)
+		})
 	}
 }
 
@@ -173,16 +181,27 @@ func (write update) repeatOnTimeout(ctx context.Context, timeout time.Duration) 
 
 // succeedFrozen stops the holder, and writes as its successor.
 func succeedFrozen(t *testing.T, h busyHolder) {
+	process := h.start(t)
+	must(t, process.Stop())
+	h.succeed(t, process)
+}
+
+// start returns once the holder is inside a transaction.
+func (h busyHolder) start(t *testing.T) *child.Process {
 	spec, err := json.Marshal(h)
 	must(t, err)
 	var busy atomic.Bool
 	process, err := child.Start(child.Self(holderVariable+"="+string(spec)), func([]byte) bool { busy.Store(true); return true })
 	must(t, err)
-	defer process.Kill()
+	t.Cleanup(process.Kill)
+	expect.Within(t, 2*time.Minute, "a busy holder", busy.Load)
+	return process
+}
+
+// succeed writes as the successor of the stopped process, and then resumes it.
+func (h busyHolder) succeed(t *testing.T, process *child.Process) {
 	write, err := h.connect(t.Context())
 	must(t, err)
-	expect.Within(t, 2*time.Minute, "a busy holder", busy.Load)
-	must(t, process.Stop())
 	time.Sleep(frozenTTL * 2 / 3) // the earliest that its lock can expire
 
 	ctx, cancel := context.WithTimeout(t.Context(), 8*frozenTTL) // half of what 16 writers take in turn
@@ -237,6 +256,35 @@ func frozenOnPostgres(t *testing.T, counts ...int) {
 	frozenWriters(t, admin, holders, counts...)
 	pooler, _, _ := strings.Cut(testserver.NeedPgBouncer(t, p, "transaction").URL(), "?")
 	frozenWriters(t, admin, map[string]busyHolder{"PgBouncer": {Client: "pgx", DSN: pooler + "?default_query_exec_mode=exec", Call: "WriteShared"}}, 16)
+	// These are twice as many writers as PgBouncer has connections.
+	frozenWriters(t, admin, map[string]busyHolder{"PgBouncer Write": {Client: "pgx", DSN: pooler + "?default_query_exec_mode=exec", Call: "Write"}}, 40)
+}
+
+// The BEGINs of a frozen holder's early calls wait in PgBouncer, and then get its connections.
+func frozenBehindSaturatedPooler(t *testing.T, connections int, serverTimeout time.Duration) {
+	timeout := fmt.Sprint("idle_in_transaction_session_timeout=", serverTimeout.Milliseconds())
+	p := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true, Settings: []string{timeout}})
+	admin, ctx := connect(t, "pgx", p.URL()), expect.Context(t)
+	exec(t, admin, countersSchema+";"+fence.Postgres.Schema())
+	dsn := testserver.NeedPgBouncer(t, p, "transaction", fmt.Sprint("default_pool_size = ", connections)).URL() + "&default_query_exec_mode=exec"
+	h := busyHolder{Client: "pgx", DSN: dsn, Call: "Write", Item: newItem(), Writers: 16}
+	process := h.start(t)
+
+	gate, err := admin.BeginTx(ctx, nil)
+	must(t, err)
+	defer gate.Rollback()
+	_, err = gate.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = 0; SELECT pg_advisory_xact_lock(1)")
+	must(t, err)
+	readers := connect(t, "pgx", dsn)
+	wait := startCalls(connections, func(int) error {
+		_, err := readers.ExecContext(ctx, "SELECT pg_advisory_xact_lock_shared(1)")
+		return err
+	})
+	sharedServer{admin: admin, waiters: postgresWaiters}.awaitWaiters(t, connections)
+	time.Sleep(500 * time.Millisecond) // the early calls begin
+	must(t, process.Stop())
+	must(t, errors.Join(gate.Commit(), wait()))
+	h.succeed(t, process)
 }
 
 func frozenOnMySQL(t *testing.T, o testserver.MariaDBOptions, counts ...int) {
@@ -247,8 +295,9 @@ func frozenOnMySQL(t *testing.T, o testserver.MariaDBOptions, counts ...int) {
 		exec(t, s.admin, "GRANT SELECT, UPDATE ON counters TO app")
 	}
 	frozenWriters(t, s.admin, map[string]busyHolder{
-		"Write":       {Client: "mysql", DSN: s.dsn, Call: "Write"},
-		"WriteShared": {Client: "mysql", DSN: s.dsn, Call: "WriteShared"},
+		"Write":          {Client: "mysql", DSN: s.dsn, Call: "Write"},
+		"Check in Write": {Client: "mysql", DSN: s.dsn, Call: "Write", Recheck: true},
+		"WriteShared":    {Client: "mysql", DSN: s.dsn, Call: "WriteShared"},
 	}, counts...)
 }
 
@@ -256,6 +305,12 @@ func TestFrozenHolder(t *testing.T) {
 	t.Parallel()
 	t.Run("Postgres", func(t *testing.T) { frozenOnPostgres(t, 16) })
 	t.Run("MariaDB", func(t *testing.T) { frozenOnMySQL(t, testserver.MariaDBOptions{}, 16) })
+}
+
+func TestFrozenHolder_SaturatedPgBouncer(t *testing.T) {
+	t.Parallel()
+	t.Run("more connections than early calls", func(t *testing.T) { frozenBehindSaturatedPooler(t, maxEarly+2, 0) })
+	t.Run("the server has an idle timeout", func(t *testing.T) { frozenBehindSaturatedPooler(t, 5, frozenTTL) })
 }
 
 func TestFrozenHolder_Extra(t *testing.T) {

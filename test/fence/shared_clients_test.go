@@ -115,6 +115,8 @@ func callsOn[DB, Tx any](db DB, write, writeShared writeFunc[DB, Tx], check, che
 	return fencedCalls{"Write": call(write), "WriteShared": call(writeShared), "Check": own(check), "CheckShared": own(checkShared)}
 }
 
+const postgresWaiters = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+
 // sharedPostgres connects with no more rights than the fence needs.
 func sharedPostgres(t *testing.T) (sharedServer, *testserver.Postgres) {
 	p := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true, Settings: []string{"deadlock_timeout=100ms"}})
@@ -124,7 +126,7 @@ func sharedPostgres(t *testing.T) (sharedServer, *testserver.Postgres) {
 		dialect: fence.Postgres, driver: "pgx", admin: admin,
 		dsn:      "postgres://app@" + p.Addr() + "/postgres?sslmode=disable",
 		otherDSN: "postgres://postgres@" + p.Addr() + "/other",
-		waiters:  "SELECT count(*) FROM pg_locks WHERE NOT granted",
+		waiters:  postgresWaiters,
 	}, p
 }
 
