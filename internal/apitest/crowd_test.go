@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -46,14 +47,16 @@ func (s remoteStore) Do(ctx context.Context, claims []*driver.Claim) {
 type buyer func(ctx context.Context, l lock.Locker, kind lock.Option) error
 
 func placeOrder(ctx context.Context, l lock.Locker, opts ...lock.Option) error {
-	return lock.Do(ctx, l, "article", func(ctx context.Context, _ *lock.Handle) error {
-		select {
-		case <-time.After(orderWork):
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}, opts...)
+	return lock.Do(ctx, l, "article", func(ctx context.Context, _ *lock.Handle) error { return workOnOrder(ctx) }, opts...)
+}
+
+func workOnOrder(ctx context.Context) error {
+	select {
+	case <-time.After(orderWork):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 var buyers = map[string]buyer{
@@ -154,6 +157,27 @@ func TestCrowd_RegularArrivals_SellsAboutTheCapacity(t *testing.T) {
 		s.gap = func() float64 { return 1 }
 		s.wantAboutTheCapacity(2, buyers["deadline"])
 	})
+}
+
+// Each cart has the hot article, and others that are hot too, or that nobody else wants.
+func TestCrowd_Carts_SellAboutTheCapacity(t *testing.T) {
+	for _, cart := range []string{"hot z%d", "a%d hot", "a%d b%[1]d hot z%[1]d", "hot hotter z%d"} {
+		for _, load := range []float64{2, 10} {
+			t.Run(fmt.Sprintf("%s/load=%v", cart, load), func(t *testing.T) {
+				virtualtime.Test(t, func(t *testing.T) {
+					s := newSale(t, 3, 1)
+					s.gap = func() float64 { return 1 }
+					var orders atomic.Int64
+					s.wantAboutTheCapacity(load, func(ctx context.Context, l lock.Locker, _ lock.Option) error {
+						ctx, cancel := context.WithTimeout(ctx, buyerTimeout)
+						defer cancel()
+						names := strings.Fields(fmt.Sprintf(cart, orders.Add(1)))
+						return fencedOn(t, l).DoAll(ctx, names, func(ctx context.Context, _ map[string]lock.Token) error { return workOnOrder(ctx) })
+					})
+				})
+			})
+		}
+	}
 }
 
 func TestCrowd_PatientWaiter_IsServed(t *testing.T) {

@@ -1,0 +1,165 @@
+package apitest
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/internal/testrig/virtualtime"
+	"github.com/interlock-go/lock/memory"
+)
+
+var cartNames = []string{"a", "b", "c"}
+
+func fencedOn(t *testing.T, l lock.Locker) *lock.FencedLocker {
+	t.Helper()
+	f, err := lock.Fenced(l, lock.FencingVolatile)
+	expect.OK(t, err)
+	return f
+}
+
+func doCart(t *testing.T, l lock.Locker, fn func(context.Context) error, opts ...lock.Option) error {
+	return fencedOn(t, l).DoAll(expect.Context(t), cartNames, func(ctx context.Context, _ map[string]lock.Token) error { return fn(ctx) }, opts...)
+}
+
+// tenantLocker changes names, and records the token for each name that it was given.
+type tenantLocker struct {
+	lock.Locker
+	tokens map[string]lock.Token
+}
+
+func (l tenantLocker) Acquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
+	if name == "without options" {
+		opts = nil
+	}
+	h, err := l.Locker.Acquire(ctx, "tenant/"+name, opts...)
+	l.tokens[name], _ = h.Token()
+	return h, err
+}
+
+func TestDoAll_DuplicatesUnderWrapper_OneTokenForEachGivenName(t *testing.T) {
+	l, names := tenantLocker{fakeLocker(t, newFake()), map[string]lock.Token{}}, []string{"b", "a", "b", "c"}
+	var got map[string]lock.Token
+	wantErr(t, "DoAll", fencedOn(t, l).DoAll(expect.Context(t), names, func(_ context.Context, tokens map[string]lock.Token) error {
+		got = tokens
+		return nil
+	}))
+	if len(got) != 3 || !maps.Equal(got, l.tokens) {
+		t.Errorf("got the tokens %v, want %v", got, l.tokens)
+	}
+	if !slices.Equal(names, []string{"b", "a", "b", "c"}) {
+		t.Errorf("the caller's names have become %v", names)
+	}
+}
+
+func TestDoAll_BadInput_IsRefused(t *testing.T) {
+	s, ctx := newFake(), expect.Context(t)
+	s.acquire = func(_ context.Context, c *driver.Claim) error {
+		c.State = driver.Granted // then the fake adds no token
+		if c.Fenced {
+			c.Token = 9
+		}
+		return nil
+	}
+	f := fencedOn(t, tenantLocker{fakeLocker(t, s), map[string]lock.Token{}})
+	fn := func(context.Context, map[string]lock.Token) error { return nil }
+	wantErr(t, "no names", f.DoAll(ctx, nil, fn), lock.ErrInvalid)
+	wantErr(t, "an empty name", f.DoAll(ctx, []string{"a", ""}, fn), lock.ErrInvalid)
+	wantErr(t, "no function", f.DoAll(ctx, cartNames, nil), lock.ErrInvalid)
+	wantErr(t, "no FencedLocker", (*lock.FencedLocker)(nil).DoAll(ctx, cartNames, fn), lock.ErrInvalid)
+	wantErr(t, "no token", f.DoAll(ctx, []string{"a", "without options"}, fn), lock.ErrNoToken)
+	if len(s.released) != 2 {
+		t.Errorf("released %d of 2 locks", len(s.released))
+	}
+}
+
+func TestDoAll_OneLockLost_ReturnsAsDoDoes(t *testing.T) {
+	for _, result := range []error{nil, context.Canceled, fence.ErrStale, fence.ErrUnconfirmed} {
+		for _, name := range cartNames {
+			virtualtime.Test(t, func(t *testing.T) {
+				s := memory.NewStore()
+				l := inMemory(t, s)
+				err := doCart(t, l, func(ctx context.Context) error {
+					entries, err := lock.Inspect(t.Context(), l, name)
+					expect.OK(t, err)
+					wantErr(t, "Break", lock.Break(t.Context(), l, entries[0]))
+					<-ctx.Done()
+					wantErr(t, "the cause", context.Cause(ctx), lock.ErrLost)
+					return result
+				})
+				if !errors.Is(err, result) || errors.Is(err, lock.ErrLost) != errors.Is(result, context.Canceled) {
+					t.Errorf("got %v after the function returned %v", err, result)
+				}
+				if err != nil && !strings.Contains(err.Error(), `"`+name+`"`) {
+					t.Errorf("%v does not name the lost lock %q", err, name)
+				}
+				wantAllFree(t, s, cartNames...)
+			})
+		}
+	}
+}
+
+func TestDoAll_PanicOrGoexit_ReleasesAll(t *testing.T) {
+	for want, exit := range map[any]func(){"oops": func() { panic("oops") }, nil: runtime.Goexit} {
+		s := memory.NewStore()
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			defer func() {
+				if got := recover(); got != want {
+					t.Errorf("recovered %v, want %v", got, want)
+				}
+			}()
+			_ = doCart(t, inMemory(t, s), func(context.Context) error { exit(); return nil })
+		})
+		wg.Wait()
+		wantAllFree(t, s, cartNames...)
+	}
+}
+
+func TestDoAll_Close_KeepsLocksUntilReturn(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s, closed := memory.NewStore(), make(chan error, 1)
+		l, rival := inMemory(t, s), inMemory(t, s)
+		err := doCart(t, l, func(ctx context.Context) error {
+			go func() { closed <- l.Close() }()
+			time.Sleep(time.Second)
+			wantErr(t, "the cause", context.Cause(ctx), lock.ErrClosed)
+			for _, name := range cartNames {
+				_, err := rival.TryAcquire(t.Context(), name)
+				wantErr(t, name, err, lock.ErrHeld)
+			}
+			return ctx.Err()
+		})
+		if !errors.Is(err, context.Canceled) || errors.Is(err, lock.ErrLost) {
+			t.Errorf("got %v, want only the function's error", err)
+		}
+		wantErr(t, "Close", <-closed)
+		wantAllFree(t, s, cartNames...)
+	})
+}
+
+func TestDoAll_MaxHold_CountsFromLastGrant(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := memory.NewStore()
+		holdFor(t, inMemory(t, s), "c", 5*time.Second)
+		l := inMemory(t, s)
+		wantErr(t, "DoAll", doCart(t, l, func(ctx context.Context) error {
+			began := time.Now()
+			<-ctx.Done()
+			if held := time.Since(began); held != 3*time.Second {
+				t.Errorf("the function had %v, want 3s", held)
+			}
+			return ctx.Err()
+		}, lock.MaxHold(3*time.Second)), lock.ErrLost)
+	})
+}
