@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -17,8 +18,8 @@ import (
 	"github.com/interlock-go/lock/test/roundtrips"
 )
 
-// BenchmarkOrder measures one caller that locks an article on Redis, reads and updates its stock,
-// commits and releases.
+// BenchmarkOrder measures one caller that locks an article or a cart on Redis, reads and updates the
+// stock, commits and releases.
 func BenchmarkOrder(b *testing.B) {
 	for name, level := range map[string]string{"Postgres": "read%20committed", "PostgresRepeatableRead": "repeatable%20read"} {
 		b.Run(name, func(b *testing.B) {
@@ -35,7 +36,7 @@ func BenchmarkOrder(b *testing.B) {
 
 const article = "a"
 
-// inventory takes an order in three ways.
+// inventory takes an order in several ways.
 type inventory struct {
 	locker  *lock.FencedLocker
 	dialect fence.SQL
@@ -93,7 +94,34 @@ func (v inventory) withColumn(ctx context.Context) error {
 	})
 }
 
-func openInventory(b *testing.B, trips *roundtrips.Counter, d fence.SQL, driver, dsn string) inventory {
+// stockCart adds size articles to the stock, and returns an order for all of them.
+func (v inventory) stockCart(b *testing.B, size int) func(context.Context) error {
+	skus, args, marks := make([]string, size), make([]any, size), make([]string, size)
+	for i := range skus {
+		skus[i] = fmt.Sprint(size, "-", i)
+		args[i], marks[i] = skus[i], "?"
+		if v.dialect == fence.Postgres {
+			marks[i] = fmt.Sprint("$", i+1)
+		}
+		_, err := v.db.ExecContext(expect.Context(b), v.bind("INSERT INTO stock VALUES ($1, 1000000000, NULL)"), skus[i])
+		expect.OK(b, err)
+	}
+	inCart := " WHERE sku IN (" + strings.Join(marks, ", ") + ")"
+	return func(ctx context.Context) error {
+		return v.locker.DoAll(ctx, skus, func(ctx context.Context, tokens map[string]lock.Token) error {
+			return v.dialect.WriteAll(ctx, v.db, tokens, func(tx *sql.Tx) error {
+				var least int64
+				if err := tx.QueryRowContext(ctx, "SELECT min(n) FROM stock"+inCart, args...).Scan(&least); err != nil {
+					return err
+				}
+				_, err := tx.ExecContext(ctx, "UPDATE stock SET n = n - 1"+inCart, args...)
+				return err
+			})
+		})
+	}
+}
+
+func openInventory(b *testing.B, trips, redisTrips *roundtrips.Counter, d fence.SQL, driver, dsn string) inventory {
 	ctx, db := expect.Context(b), trips.OpenSQL(b, driver, dsn)
 	expect.OK(b, d.Migrate(ctx, db))
 	for _, statement := range []string{
@@ -103,7 +131,7 @@ func openInventory(b *testing.B, trips *roundtrips.Counter, d fence.SQL, driver,
 		_, err := db.ExecContext(ctx, statement)
 		expect.OK(b, err)
 	}
-	client := goredis.NewClient(&goredis.Options{Addr: behindProxies(b, redisServer(b), chosenRTT), Dialer: trips.Dial})
+	client := goredis.NewClient(&goredis.Options{Addr: behindProxies(b, redisServer(b), chosenRTT), Dialer: redisTrips.Dial})
 	b.Cleanup(func() { _ = client.Close() })
 	locker, err := redis.New(ctx, client, redis.Options{Counter: true})
 	expect.OK(b, err)
@@ -114,16 +142,25 @@ func openInventory(b *testing.B, trips *roundtrips.Counter, d fence.SQL, driver,
 }
 
 func measureOrders(b *testing.B, d fence.SQL, driver, dsn string) {
-	var trips roundtrips.Counter
-	v := openInventory(b, &trips, d, driver, dsn)
+	var trips, redisTrips roundtrips.Counter
+	v := openInventory(b, &trips, &redisTrips, d, driver, dsn)
 	samples := make(map[string][]float64)
+	orders := map[string]func(context.Context) error{"Write": v.withWrite, "column": v.withColumn, "for-update": v.withRowLock}
+	for _, size := range []int{1, 3, 10, 50} {
+		orders[fmt.Sprint("cart", size)] = v.stockCart(b, size)
+	}
 	for b.Loop() {
-		for name, order := range map[string]func(context.Context) error{"Write": v.withWrite, "column": v.withColumn, "for-update": v.withRowLock} {
+		for name, order := range orders {
 			ctx, start := expect.Context(b), time.Now()
 			trips.Store(0)
+			redisTrips.Store(0)
 			expect.OK(b, order(ctx))
 			samples[name+"-ms"] = append(samples[name+"-ms"], 1000*time.Since(start).Seconds())
-			samples[name+"-trips"] = append(samples[name+"-trips"], float64(trips.Load()))
+			if strings.HasPrefix(name, "cart") { // its requests to Redis overlap, so their number says little
+				samples[name+"-sql-trips"] = append(samples[name+"-sql-trips"], float64(trips.Load()))
+			} else {
+				samples[name+"-trips"] = append(samples[name+"-trips"], float64(trips.Load()+redisTrips.Load()))
+			}
 		}
 	}
 	b.ReportMetric(0, "ns/op")

@@ -29,6 +29,27 @@ func wantRoundTrips(t *testing.T, s sharedServer, want int64) {
 	wantErrorIs(t, "an earlier token", s.dialect.Raise(expect.Context(t), db, resource, 9), fence.ErrStale)
 }
 
+// wantCartRoundTrips is wantRoundTrips for WriteAll with several resources.
+func wantCartRoundTrips(t *testing.T, s sharedServer, want int64) {
+	t.Helper()
+	var trips roundtrips.Counter
+	db := trips.OpenSQL(t, s.driver, s.dsn)
+	for _, size := range []int{3, 10, 50} {
+		names, least := newCart(size), int64(math.MaxInt64)
+		tokens := make(map[string]lock.Token)
+		for range 4 {
+			for i, name := range names {
+				tokens[name] += lock.Token(size - i)
+			}
+			must(t, s.dialect.WriteAll(expect.Context(t), db, tokens, noWrite))
+			least = min(least, trips.Swap(0))
+		}
+		if least != want {
+			t.Errorf("a WriteAll of %d resources takes %d round trips, want %d", size, least, want)
+		}
+	}
+}
+
 func TestWrite_RoundTrips_Postgres(t *testing.T) {
 	t.Parallel()
 	s, p := sharedPostgres(t)
@@ -36,6 +57,8 @@ func TestWrite_RoundTrips_Postgres(t *testing.T) {
 	exec(t, s.admin, s.dialect.Schema()+"; GRANT SELECT, INSERT, UPDATE ON counted TO app")
 	wantRoundTrips(t, s, 3)
 	wantRoundTrips(t, s.postgresAt("repeatable read"), 5)
+	wantCartRoundTrips(t, s, 4)
+	wantCartRoundTrips(t, s.postgresAt("repeatable read"), 6)
 
 	superuser := s
 	superuser.dsn = p.URL()
@@ -43,6 +66,7 @@ func TestWrite_RoundTrips_Postgres(t *testing.T) {
 		t.Run("without "+right, func(t *testing.T) {
 			exec(t, s.admin, "REVOKE "+right+" FROM PUBLIC")
 			wantRoundTrips(t, s, 4)
+			wantCartRoundTrips(t, s, 4)
 			wantRoundTrips(t, superuser, 3)
 		})
 	}
@@ -52,6 +76,7 @@ func TestWrite_RoundTrips_MariaDB(t *testing.T) {
 	t.Parallel()
 	s := sharedMySQL(t, testserver.MariaDBOptions{})
 	wantRoundTrips(t, s, 7)
+	wantCartRoundTrips(t, s, 7)
 	s.run(t, "names stay data", namesStayData)
 }
 

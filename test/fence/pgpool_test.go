@@ -30,6 +30,13 @@ func TestPgpool_Long(t *testing.T) {
 				"WriteShared": {Client: "pgx", DSN: s.dsn, Call: "WriteShared"},
 				"Check":       {Client: "pgxfence", DSN: s.dsn, Call: "Check"},
 			}, 16)
+			s.carts = true
+			for _, level := range isolationLevels[:2] {
+				at := s.postgresAt(level)
+				at.run(t, "carts read at "+level, readsSeeThePrimary)
+				at.run(t, "stale cart at "+level, staleTokenRaisesNone)
+				at.run(t, "silent cart at "+level, silentCartIsEnded)
+			}
 		})
 	}
 }

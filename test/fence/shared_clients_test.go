@@ -55,6 +55,7 @@ type sharedServer struct {
 	driver, dsn string
 	otherDSN    string // another database on the server
 	native      bool   // through pgxfence
+	carts       bool   // Write and Check stand for WriteAll and CheckAll
 	admin       *sql.DB
 	waiters     string // counts the transactions that wait for a lock
 }
@@ -68,13 +69,27 @@ func (s sharedServer) open(t *testing.T, connections int, idle time.Duration) fe
 		must(t, err)
 		t.Cleanup(pool.Close)
 		f := pgxfence.Fence{}.IdleTimeout(idle)
-		return callsOn(pgxfence.Beginner(pool), f.Write, f.WriteShared, f.Check, f.CheckShared,
+		write, check := f.Write, f.Check
+		if s.carts {
+			write = writeInCart(f.WriteAll)
+			check = func(ctx context.Context, tx pgx.Tx, resource string, token lock.Token) error {
+				return f.CheckAll(ctx, tx, inCart(resource, token))
+			}
+		}
+		return callsOn(pgxfence.Beginner(pool), write, f.WriteShared, check, f.CheckShared,
 			func(ctx context.Context, inside func(pgx.Tx) error) error { return pgx.BeginFunc(ctx, pool, inside) })
 	}
 	d := &database{SQL: s.dialect.IdleTimeout(idle), DB: connect(t, s.driver, s.dsn)}
 	d.SetMaxOpenConns(connections)
 	d.SetMaxIdleConns(connections)
-	return callsOn(d.DB, d.Write, d.WriteShared, d.Check,
+	write, check := d.Write, d.Check
+	if s.carts {
+		write = writeInCart(d.WriteAll)
+		check = func(ctx context.Context, tx *sql.Tx, resource string, token lock.Token) error {
+			return d.CheckAll(ctx, tx, inCart(resource, token))
+		}
+	}
+	return callsOn(d.DB, write, d.WriteShared, check,
 		func(ctx context.Context, tx *sql.Tx, resource string, token lock.Token) error {
 			return d.CheckShared(ctx, struct{ *sql.Tx }{tx}, resource, token)
 		},
