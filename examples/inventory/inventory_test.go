@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -33,6 +34,7 @@ func TestInventory(t *testing.T) {
 		t.Run("paused writer is refused", s.pausedWriter)
 		t.Run("no oversale", s.noOversale)
 		t.Run("commands", s.commands)
+		t.Run("cart over HTTP", s.cartOverHTTP)
 	}
 	storetest.Run(t, func(t *testing.T, store *storetest.Store) { test(t, store.URL) })
 	t.Run("table", func(t *testing.T) { test(t, strings.Replace(databaseURL, "://", "+table://", 1)+"&table=locks.lease") })
@@ -49,6 +51,7 @@ type shop struct {
 // resumes just before the second writes: a token compared only on writes would let both sell.
 func (s shop) pausedWriter(t *testing.T) {
 	ctx, sku := s.stock(t, 1)
+	_, other := s.stock(t, 1)
 	paused, resume, firstResult := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	first := s.instance(t, pausing{s.repo, func() {
 		close(paused)
@@ -57,7 +60,7 @@ func (s shop) pausedWriter(t *testing.T) {
 		case <-ctx.Done():
 		}
 	}}, lock.TTL(3*time.Second), lock.NoRenew()) // a paused process does not renew
-	go func() { firstResult <- first.Reserve(ctx, Reservation{"first", sku, 1}) }()
+	go func() { firstResult <- first.Reserve(ctx, "first", Cart{sku: 1, other: 1}) }()
 	select {
 	case <-paused:
 	case err := <-firstResult:
@@ -69,12 +72,13 @@ func (s shop) pausedWriter(t *testing.T) {
 		close(resume)
 		firstErr = <-firstResult
 	}})
-	must(t, second.Reserve(ctx, Reservation{"second", sku, 1}))
+	must(t, second.Reserve(ctx, "second", Cart{sku: 1}))
 	if !errors.Is(firstErr, fence.ErrStale) {
 		t.Errorf("the paused writer got %v, want ErrStale", firstErr)
 	}
 	t.Log(firstErr)
 	s.wantSoldOut(ctx, t, sku, 1)
+	must(t, s.instance(t, s.repo).Reserve(ctx, "third", Cart{other: 1})) // the refused cart has not taken it
 }
 
 // pausing calls pause before each Save. It ignores the end of the lock's context, like a
@@ -84,17 +88,17 @@ type pausing struct {
 	pause func()
 }
 
-func (p pausing) Load(_ context.Context, token lock.Token, orderID, sku string) (available, reserved int, err error) {
+func (p pausing) Load(_ context.Context, tokens map[string]lock.Token, orderID string, skus []string) (map[string]Totals, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return p.Repository.Load(ctx, token, orderID, sku)
+	return p.Repository.Load(ctx, tokens, orderID, skus)
 }
 
-func (p pausing) Save(_ context.Context, token lock.Token, r Reservation, remaining int) error {
+func (p pausing) Save(_ context.Context, tokens map[string]lock.Token, orderID string, lines []Reservation) error {
 	p.pause()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return p.Repository.Save(ctx, token, r, remaining)
+	return p.Repository.Save(ctx, tokens, orderID, lines)
 }
 
 // Three instances receive 18 orders for 10 units.
@@ -105,7 +109,7 @@ func (s shop) noOversale(t *testing.T) {
 	for _, service := range []*Service{s.instance(t, s.repo), s.instance(t, s.repo), s.instance(t, s.repo)} {
 		for range 6 {
 			orders.Go(func() {
-				if err := service.Reserve(ctx, Reservation{rand.Text(), sku, 1}); err == nil {
+				if err := service.Reserve(ctx, rand.Text(), Cart{sku: 1}); err == nil {
 					sold.Add(1)
 				} else if !errors.Is(err, ErrOutOfStock) {
 					t.Error(err)
@@ -135,15 +139,34 @@ func (s shop) commands(t *testing.T) {
 		{"reserve SKU -1 order-2", ErrQuantity},
 		{"reserve SKU", errUsage},
 		{"report SKU", nil},
+		{"restock SKU-b 2", nil},
+		{"reserve SKU 1 SKU-b 3 order-3", ErrOutOfStock},
+		{"reserve SKU 1 SKU-c 1 order-3", ErrUnknownSKU},
+		{"reserve SKU 1 SKU-b 2", errUsage},
+		{"reserve SKU 1 SKU-b 2 SKU 3 order-3", nil},
+		{"reserve SKU-b 2 SKU 4 order-3", nil},
+		{"report SKU", nil},
+		{"report SKU-b", nil},
 	} {
-		args := strings.Fields(strings.Replace(step.command, "SKU", sku, 1))
+		args := strings.Fields(strings.ReplaceAll(step.command, "SKU", sku))
 		if err := run(t.Context(), &out, s.databaseURL, s.configFile, args); !errors.Is(err, step.want) {
 			t.Fatalf("%s: got %v, want %v", step.command, err, step.want)
 		}
 	}
-	if want := sku + ": 7 available, 3 reserved\n"; out.String() != want {
+	const reports = "SKU: 7 available, 3 reserved\nSKU: 3 available, 7 reserved\nSKU-b: 0 available, 2 reserved\n"
+	if want := strings.ReplaceAll(reports, "SKU", sku); out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}
+}
+
+func (s shop) cartOverHTTP(t *testing.T) {
+	ctx, lamp := s.stock(t, 3)
+	_, desk := s.stock(t, 1)
+	if w := postCart(ctx, routes(s.instance(t, s.repo)), lamp+"=1&"+desk+"=1&"+lamp+"=2"); w.Code != http.StatusOK {
+		t.Errorf("got %d, %q; want 200", w.Code, w.Body)
+	}
+	s.wantSoldOut(ctx, t, lamp, 3)
+	s.wantSoldOut(ctx, t, desk, 1)
 }
 
 // configWith copies locks.yaml, and changes only its URLs.

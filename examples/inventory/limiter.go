@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"sync"
 )
 
@@ -24,32 +25,38 @@ type limiter struct {
 	byKind map[requestKind]int
 }
 
-// do calls fn, or returns errBusy at once.
-func (l *limiter) do(kind requestKind, fn func() error) error {
-	if !l.enter(kind) {
+// do calls fn, or returns errBusy at once. A request counts for each of its SKUs.
+func (l *limiter) do(command string, skus []string, fn func() error) error {
+	if !l.enter(command, skus) {
 		return errBusy
 	}
-	defer l.leave(kind)
+	defer l.leave(command, skus)
 	return fn()
 }
 
-func (l *limiter) enter(kind requestKind) bool {
+func (l *limiter) enter(command string, skus []string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.total == maxRequests || l.byKind[kind] == maxRequestsPerSKU {
+	isFull := func(sku string) bool { return l.byKind[requestKind{command, sku}] == maxRequestsPerSKU }
+	if l.total == maxRequests || slices.ContainsFunc(skus, isFull) {
 		return false
 	}
 	l.total++
-	l.byKind[kind]++
+	for _, sku := range skus {
+		l.byKind[requestKind{command, sku}]++
+	}
 	return true
 }
 
-func (l *limiter) leave(kind requestKind) {
+func (l *limiter) leave(command string, skus []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.total--
-	l.byKind[kind]--
-	if l.byKind[kind] == 0 {
-		delete(l.byKind, kind)
+	for _, sku := range skus {
+		kind := requestKind{command, sku}
+		l.byKind[kind]--
+		if l.byKind[kind] == 0 {
+			delete(l.byKind, kind)
+		}
 	}
 }

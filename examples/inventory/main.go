@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -30,7 +29,7 @@ import (
 	_ "github.com/interlock-go/lock/s3"
 )
 
-var errUsage = errors.New("usage: inventory migrate | restock SKU N | reserve SKU N ORDER | report SKU | serve HOST:PORT")
+var errUsage = errors.New("usage: inventory migrate | restock SKU N | reserve SKU N [SKU N]... ORDER | report SKU | serve HOST:PORT")
 
 // timeout limits the start-up, and each command or request.
 const timeout = time.Minute
@@ -50,8 +49,7 @@ func main() {
 }
 
 func run(ctx context.Context, out io.Writer, databaseURL, configFile string, args []string) error {
-	argCount := map[string]int{"migrate": 1, "report": 2, "restock": 3, "reserve": 4, "serve": 2}
-	if len(args) == 0 || len(args) != argCount[args[0]] {
+	if !isCommand(args) {
 		return errUsage
 	}
 	if databaseURL == "" {
@@ -86,9 +84,19 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 		return err
 	}
 	if args[0] == "serve" {
-		return serve(ctx, out, service, args[1]) //nolint:gosec // argCount has checked the length
+		return serve(ctx, out, service, args[1]) //nolint:gosec // isCommand has checked the length
 	}
 	return dispatch(limited, out, service, args)
+}
+
+func isCommand(args []string) bool {
+	if len(args) == 0 {
+		return false
+	}
+	if args[0] == "reserve" {
+		return len(args) >= 4 && len(args)%2 == 0
+	}
+	return len(args) == map[string]int{"migrate": 1, "report": 2, "restock": 3, "serve": 2}[args[0]]
 }
 
 func dispatch(ctx context.Context, out io.Writer, service *Service, args []string) error {
@@ -100,14 +108,16 @@ func dispatch(ctx context.Context, out io.Writer, service *Service, args []strin
 		}
 		return err
 	}
-	quantity, err := strconv.Atoi(args[2])
-	if err != nil {
-		return ErrQuantity
+	cart := Cart{}
+	for i := 1; i+1 < len(args); i += 2 {
+		if err := cart.add(args[i], args[i+1]); err != nil {
+			return err
+		}
 	}
 	if command == "restock" {
-		return service.Restock(ctx, sku, quantity)
+		return service.Restock(ctx, sku, cart[sku])
 	}
-	return service.Reserve(ctx, Reservation{OrderID: args[3], SKU: sku, Quantity: quantity})
+	return service.Reserve(ctx, args[len(args)-1], cart)
 }
 
 // lockOptions gives the server a MaxWait, so that a buyer who gets the lock has time left to use it.

@@ -14,7 +14,7 @@ import (
 var schema string
 
 // Postgres is a Repository. Every method with a token returns fence.ErrStale, and changes
-// nothing, if the database has seen a higher token for the SKU.
+// nothing, if the database has seen a higher token for any of its SKUs.
 type Postgres struct{ DB *sql.DB }
 
 // Migrate creates the tables that are missing.
@@ -23,30 +23,48 @@ func (p Postgres) Migrate(ctx context.Context) error {
 	return err
 }
 
-// Load returns the stock of a SKU, and how much of it the order has reserved. It records the
-// token before it reads, so no earlier holder can change either number afterwards.
-func (p Postgres) Load(ctx context.Context, token lock.Token, orderID, sku string) (available, reserved int, err error) {
-	err = fence.Postgres.Write(ctx, p.DB, resource(sku), token, func(tx *sql.Tx) error {
-		return tx.QueryRowContext(ctx, `
-			SELECT s.available, coalesce(r.quantity, 0)
+// Load returns the stock of each known SKU, and how much of it the order has reserved. It records the
+// tokens before it reads, so no earlier holder can change these numbers afterwards.
+func (p Postgres) Load(ctx context.Context, tokens map[string]lock.Token, orderID string, skus []string) (map[string]Totals, error) {
+	stock := make(map[string]Totals)
+	err := fence.Postgres.WriteAll(ctx, p.DB, tokens, func(tx *sql.Tx) error {
+		rows, err := tx.QueryContext(ctx, `
+			SELECT s.sku, s.available, coalesce(r.quantity, 0)
 			FROM stock s LEFT JOIN reservations r ON r.sku = s.sku AND r.order_id = $1
-			WHERE s.sku = $2`, orderID, sku).Scan(&available, &reserved)
-	})
-	if errors.Is(err, sql.ErrNoRows) {
-		err = ErrUnknownSKU
-	}
-	return available, reserved, err
-}
-
-// Save stores a reservation and the stock that remains, in one transaction.
-func (p Postgres) Save(ctx context.Context, token lock.Token, r Reservation, remaining int) error {
-	return fence.Postgres.Write(ctx, p.DB, resource(r.SKU), token, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, `UPDATE stock SET available = $1 WHERE sku = $2`, remaining, r.SKU)
+			WHERE s.sku = ANY($2)`, orderID, skus)
 		if err != nil {
 			return err
 		}
-		_, err = tx.ExecContext(ctx, `INSERT INTO reservations (order_id, sku, quantity) VALUES ($1, $2, $3)`,
-			r.OrderID, r.SKU, r.Quantity)
+		defer rows.Close()
+		for rows.Next() {
+			var sku string
+			var t Totals
+			if err := rows.Scan(&sku, &t.Available, &t.Reserved); err != nil {
+				return err
+			}
+			stock[sku] = t
+		}
+		return rows.Err()
+	})
+	return stock, err
+}
+
+// Save stores the reservations and the stock that remains, in one transaction.
+func (p Postgres) Save(ctx context.Context, tokens map[string]lock.Token, orderID string, lines []Reservation) error {
+	skus, quantities, remaining := make([]string, len(lines)), make([]int, len(lines)), make([]int, len(lines))
+	for i, line := range lines {
+		skus[i], quantities[i], remaining[i] = line.SKU, line.Quantity, line.Remaining
+	}
+	return fence.Postgres.WriteAll(ctx, p.DB, tokens, func(tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `
+			UPDATE stock SET available = line.remaining
+			FROM unnest($1::text[], $2::int[]) AS line (sku, remaining) WHERE stock.sku = line.sku`, skus, remaining)
+		if err != nil {
+			return err
+		}
+		_, err = tx.ExecContext(ctx, `
+			INSERT INTO reservations (order_id, sku, quantity)
+			SELECT $1, * FROM unnest($2::text[], $3::int[])`, orderID, skus, quantities)
 		return err
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/interlock-go/lock/fence"
 )
 
+const maxBodyBytes = 64 << 10
+
 // serve answers requests at addr until ctx ends, and then finishes those that have begun.
 func serve(ctx context.Context, out io.Writer, service *Service, addr string) error {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
@@ -39,18 +41,47 @@ func routes(service *Service) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("POST /restock/{sku}/{quantity}", handler(service, limit, "restock"))
 	mux.Handle("POST /reserve/{sku}/{quantity}/{order}", handler(service, limit, "reserve"))
+	mux.Handle("POST /reserve/{order}", http.MaxBytesHandler(cartHandler(service, limit), maxBodyBytes))
 	mux.Handle("GET /report/{sku}", handler(service, limit, "report"))
 	return mux
 }
 
-func handler(service *Service, limit *limiter, command string) http.HandlerFunc {
+func handler(service *Service, limit *limiter, command string) http.Handler {
+	return respond(func(ctx context.Context, out io.Writer, r *http.Request) error {
+		sku := r.PathValue("sku")
+		args := []string{command, sku, r.PathValue("quantity"), r.PathValue("order")}
+		return limit.do(command, []string{sku}, func() error { return dispatch(ctx, out, service, args) })
+	})
+}
+
+// cartHandler takes a form such as lamp=3&desk=1.
+func cartHandler(service *Service, limit *limiter) http.Handler {
+	return respond(func(ctx context.Context, _ io.Writer, r *http.Request) error {
+		if err := r.ParseForm(); err != nil {
+			return fmt.Errorf("%w: %w", ErrCart, err)
+		}
+		if len(r.Form) == 0 {
+			return fmt.Errorf("%w: send a form such as lamp=3&desk=1", ErrCart)
+		}
+		cart := Cart{}
+		for sku, quantities := range r.Form {
+			for _, quantity := range quantities {
+				if err := cart.add(sku, quantity); err != nil {
+					return fmt.Errorf("%w, as in lamp=3&desk=1", err)
+				}
+			}
+		}
+		return limit.do("reserve", cart.SKUs(), func() error { return service.Reserve(ctx, r.PathValue("order"), cart) })
+	})
+}
+
+// respond runs handle with a timeout, and sends its error.
+func respond(handle func(context.Context, io.Writer, *http.Request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		sku := r.PathValue("sku")
-		args := []string{command, sku, r.PathValue("quantity"), r.PathValue("order")}
-		err := limit.do(requestKind{command, sku}, func() error { return dispatch(ctx, w, service, args) })
+		err := handle(ctx, w, r)
 		if err == nil {
 			return
 		}
@@ -64,7 +95,7 @@ func handler(service *Service, limit *limiter, command string) http.HandlerFunc 
 
 func httpStatus(err error) int {
 	switch {
-	case errors.Is(err, ErrQuantity), errors.Is(err, lock.ErrInvalid):
+	case errors.Is(err, ErrQuantity), errors.Is(err, ErrCart), errors.Is(err, lock.ErrInvalid):
 		return http.StatusBadRequest
 	case errors.Is(err, ErrUnknownSKU):
 		return http.StatusNotFound

@@ -17,11 +17,11 @@ import (
 // stalled is a Repository without stock, whose Load waits for ctx if the SKU begins with "hot".
 type stalled struct{ Repository }
 
-func (stalled) Load(ctx context.Context, _ lock.Token, _, sku string) (available, reserved int, err error) {
-	if strings.HasPrefix(sku, "hot") {
+func (stalled) Load(ctx context.Context, _ map[string]lock.Token, _ string, skus []string) (map[string]Totals, error) {
+	if strings.HasPrefix(skus[0], "hot") {
 		<-ctx.Done()
 	}
-	return 0, 0, ErrUnknownSKU
+	return nil, ErrUnknownSKU
 }
 
 func stalledServer(t *testing.T, maxWait string) http.Handler {
@@ -34,6 +34,14 @@ func stalledServer(t *testing.T, maxWait string) http.Handler {
 func reserve(ctx context.Context, server http.Handler, sku string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	server.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/reserve/"+sku+"/1/order", http.NoBody))
+	return w
+}
+
+func postCart(ctx context.Context, server http.Handler, form string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/reserve/order", strings.NewReader(form))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	server.ServeHTTP(w, r)
 	return w
 }
 
@@ -73,6 +81,9 @@ func TestServe_CrowdForOneSKU_LeavesRoomForOthers(t *testing.T) {
 	server := stalledServer(t, "50s")
 	hangUp := wantOneRefused(t, server, maxRequestsPerSKU+1, 1, errBusy.Error())
 	wantAdmitted(t, server)
+	if w := postCart(t.Context(), server, "desk=1&hot-0=1"); !strings.Contains(w.Body.String(), errBusy.Error()) {
+		t.Errorf("a cart with the hot SKU got %d, %q; want %v", w.Code, w.Body, errBusy)
+	}
 	hangUp()
 }
 
@@ -88,6 +99,19 @@ func TestServe_InvalidMaxWait_IsRefused(t *testing.T) {
 		t.Setenv("MAX_WAIT", value)
 		if _, err := lockOptions("serve"); err == nil {
 			t.Errorf("MAX_WAIT=%s was accepted", value)
+		}
+	}
+}
+
+func TestServe_InvalidCart_IsRefused(t *testing.T) {
+	server := stalledServer(t, "50s")
+	var tooMany strings.Builder
+	for i := range maxCartSKUs + 1 {
+		fmt.Fprintf(&tooMany, "sku%d=1&", i)
+	}
+	for _, form := range []string{"", "lamp", "lamp=2&lamp=-1", "lamp=1&%=1", `{"lamp": 1}`, tooMany.String(), strings.Repeat("a=1&", maxBodyBytes)} {
+		if w := postCart(t.Context(), server, form); w.Code != http.StatusBadRequest {
+			t.Errorf("%.20q got %d, %q; want 400", form, w.Code, w.Body)
 		}
 	}
 }

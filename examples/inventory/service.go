@@ -14,14 +14,14 @@ var (
 	ErrUnknownSKU = errors.New("unknown SKU")
 	ErrOutOfStock = errors.New("out of stock")
 	ErrQuantity   = errors.New("quantity must be a positive integer")
+	ErrCart       = errors.New("invalid cart")
 	ErrConflict   = errors.New("order has already reserved a different quantity")
 )
 
-// Reservation is one line of an order.
+// Reservation is one line of an order, and the stock that remains after it.
 type Reservation struct {
-	OrderID  string
-	SKU      string
-	Quantity int
+	SKU                 string
+	Quantity, Remaining int
 }
 
 // Totals counts the units of one SKU.
@@ -29,8 +29,8 @@ type Totals struct{ Available, Reserved int }
 
 // Repository stores the stock. It offers no way to write without a fencing token.
 type Repository interface {
-	Load(ctx context.Context, token lock.Token, orderID, sku string) (available, reserved int, err error)
-	Save(ctx context.Context, token lock.Token, r Reservation, remaining int) error
+	Load(ctx context.Context, tokens map[string]lock.Token, orderID string, skus []string) (map[string]Totals, error)
+	Save(ctx context.Context, tokens map[string]lock.Token, orderID string, lines []Reservation) error
 	Add(ctx context.Context, token lock.Token, sku string, quantity int) error
 	Totals(ctx context.Context, sku string) (Totals, error)
 }
@@ -58,27 +58,48 @@ func NewService(repo Repository, locks *config.Set) (*Service, error) {
 // resource names both the lock and the fence of a SKU: only tokens of one lock are ordered.
 func resource(sku string) string { return "sku:" + sku }
 
-// Reserve sets stock aside for an order. It is idempotent, so retry it after lock.ErrLost,
-// fence.ErrStale or fence.ErrUnconfirmed.
-func (s *Service) Reserve(ctx context.Context, r Reservation) error {
-	if r.Quantity <= 0 {
-		return ErrQuantity
+// Reserve sets the whole cart aside for an order, or nothing. It is idempotent, so retry it after
+// lock.ErrLost, fence.ErrStale or fence.ErrUnconfirmed.
+func (s *Service) Reserve(ctx context.Context, orderID string, cart Cart) error {
+	if err := cart.validate(); err != nil {
+		return err
 	}
-	return s.stock.Do(ctx, resource(r.SKU), func(ctx context.Context, h *lock.FencedHandle) error {
-		available, reserved, err := s.repo.Load(ctx, h.Token(), r.OrderID, r.SKU)
-		switch {
-		case err != nil:
+	resources := make([]string, 0, len(cart))
+	for sku := range cart {
+		resources = append(resources, resource(sku))
+	}
+	return s.stock.DoAll(ctx, resources, func(ctx context.Context, tokens map[string]lock.Token) error {
+		stock, err := s.repo.Load(ctx, tokens, orderID, cart.SKUs())
+		if err != nil {
 			return err
-		case reserved == r.Quantity:
-			return nil
-		case reserved > 0:
-			return ErrConflict
-		case available < r.Quantity:
-			return fmt.Errorf("%w: %d requested, %d available", ErrOutOfStock, r.Quantity, available)
+		}
+		lines, err := decide(cart, stock)
+		if err != nil || len(lines) == 0 {
+			return err
 		}
 		// Slow work, such as a call to the warehouse, goes here: no transaction is open.
-		return s.repo.Save(ctx, h.Token(), r, available-r.Quantity)
+		return s.repo.Save(ctx, tokens, orderID, lines)
 	})
+}
+
+// decide returns the lines of the cart that the order has not reserved yet.
+func decide(cart Cart, stock map[string]Totals) ([]Reservation, error) {
+	var lines []Reservation
+	for _, sku := range cart.SKUs() {
+		quantity := cart[sku]
+		switch totals, known := stock[sku]; {
+		case !known:
+			return nil, fmt.Errorf("%w %q", ErrUnknownSKU, sku)
+		case totals.Reserved == quantity: // by an earlier attempt
+		case totals.Reserved > 0:
+			return nil, fmt.Errorf("%w of %q", ErrConflict, sku)
+		case totals.Available < quantity:
+			return nil, fmt.Errorf("%w: %d requested, %d available of %q", ErrOutOfStock, quantity, totals.Available, sku)
+		default:
+			lines = append(lines, Reservation{SKU: sku, Quantity: quantity, Remaining: totals.Available - quantity})
+		}
+	}
+	return lines, nil
 }
 
 // Restock adds stock. Without the lock, a concurrent Reserve would overwrite it.
