@@ -281,7 +281,7 @@ func frozenBehindSaturatedPooler(t *testing.T, connections int, serverTimeout ti
 		return err
 	})
 	sharedServer{admin: admin, waiters: postgresWaiters}.awaitWaiters(t, connections)
-	time.Sleep(500 * time.Millisecond) // the early calls begin
+	time.Sleep(2 * time.Second) // longer than the last call ran, so the early calls begin
 	must(t, process.Stop())
 	must(t, errors.Join(gate.Commit(), wait()))
 	h.succeed(t, process)

@@ -19,6 +19,7 @@ type turnState int
 const (
 	queued     turnState = iota
 	connecting           // admitted by all its queues
+	stalled              // connecting for so long that rule 3 applies
 	running
 	left
 )
@@ -31,6 +32,7 @@ type Turn struct {
 	wasPassed bool // in an earlier attempt
 
 	state      turnState
+	since      time.Time // when it entered the state
 	early      bool
 	admittedBy []*queue
 	admission  chan struct{} // receives once for each queue
@@ -49,10 +51,24 @@ func (t *Turn) awaitAdmission(ctx context.Context, keys []callKey) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// connect records that all queues have admitted t. It returns how long the previous call ran.
+func (t *Turn) connect() time.Duration {
 	queuesMu.Lock()
 	defer queuesMu.Unlock()
 	t.setStateLocked(connecting)
-	return nil
+	return t.admittedBy[0].lastRun
+}
+
+// stall lets early calls pass t, if it still has no connection.
+func (t *Turn) stall() {
+	queuesMu.Lock()
+	defer queuesMu.Unlock()
+	if t.state == connecting && !t.wasPassed {
+		t.setStateLocked(stalled)
+	}
 }
 
 func (t *Turn) join(key callKey) (withdraw func()) {
@@ -77,7 +93,7 @@ func (t *Turn) join(key callKey) (withdraw func()) {
 func (t *Turn) tryStart() <-chan struct{} {
 	queuesMu.Lock()
 	defer queuesMu.Unlock()
-	if t.state != connecting { // it runs already, or has expired
+	if t.state >= running { // it runs already, or has expired
 		return nil
 	}
 	for _, q := range t.admittedBy {
@@ -104,12 +120,14 @@ func (t *Turn) setStateLocked(state turnState) {
 		q.count(t, t.state, -1)
 		q.count(t, state, 1)
 		if t.state == running {
+			q.lastRun = time.Since(t.since)
 			close(q.finished)
 			q.finished = make(chan struct{})
 		}
 		q.advance()
 	}
 	t.state = state
+	t.since = time.Now()
 }
 
 // HasNext reports whether another call waits for admission behind t.
@@ -123,9 +141,10 @@ func (t *Turn) HasNext() bool {
 type queue struct {
 	key      callKey
 	waiting  list.List // of *Turn, in order of arrival
-	admitted turnCount // includes running and passable
+	admitted turnCount // includes running and stalled
 	running  turnCount
-	passable int           // the connecting Turns that rule 5 does not protect
+	stalled  int
+	lastRun  time.Duration // of the last Turn that has left
 	finished chan struct{} // closed and replaced when a running Turn leaves
 	timer    *time.Timer   // for the next early admission
 }
@@ -152,8 +171,8 @@ func (q *queue) count(t *Turn, state turnState, n int) {
 	if state == running {
 		q.running.add(t, n)
 	}
-	if state == connecting && !t.wasPassed {
-		q.passable += n
+	if state == stalled {
+		q.stalled += n
 	}
 }
 
@@ -171,7 +190,7 @@ func (q *queue) insert(t *Turn) *list.Element {
 }
 
 // waitsForPool reports whether rule 3 applies.
-func (q *queue) waitsForPool() bool { return q.passable > 0 && q.running.all == 0 }
+func (q *queue) waitsForPool() bool { return q.stalled > 0 && q.running.all == 0 }
 
 // advance admits the Turns that may go on. Call it after every change.
 func (q *queue) advance() {
