@@ -30,7 +30,8 @@ const (
 	ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE {table}.token <= excluded.token RETURNING resource, token
 ) SELECT concat(string_agg(token::text, ' ' ORDER BY resource)) FROM interlock_raised`
 
-	// These pass the list to postgresCheckAndRaiseAll, and fetch its result.
+	// These pass the list to postgresCheckAndRaiseAll, and fetch its result. IS NULL keeps the list
+	// out of the reply.
 	postgresStoreList  = `SELECT set_config('interlock.fence_wait', $1::text, true) IS NULL, set_config('interlock.fence_count', $2::text, true)` + onPrimary
 	postgresLoadResult = `SELECT current_setting('interlock.fence_wait')` + onPrimary
 
