@@ -79,19 +79,24 @@ func (r *fatalRecorder) Fatalf(format string, args ...any) {
 
 func startFails(t *testing.T, kind storetest.Kind, want ...string) {
 	t.Helper()
+	callFails(t, func(t testing.TB) { storetest.Start(t, kind) }, want...)
+}
+
+func callFails(t *testing.T, call func(testing.TB), want ...string) {
+	t.Helper()
 	r, done := &fatalRecorder{TB: t}, make(chan struct{})
 	go func() {
 		defer close(done)
-		storetest.Start(r, kind)
+		call(r)
 	}()
 	<-done
 	for _, part := range want {
 		if !strings.Contains(r.message, part) {
-			t.Errorf("%s: %q lacks %q", kind, r.message, part)
+			t.Errorf("%q lacks %q", r.message, part)
 		}
 	}
 	if strings.Contains(r.message, "s3cret") {
-		t.Errorf("%s: %q shows the password", kind, r.message)
+		t.Errorf("%q shows the password", r.message)
 	}
 }
 
@@ -122,7 +127,7 @@ func TestGuideShowsTestedCode(t *testing.T) {
 		return string(text)
 	}
 	guide := read("../docs/testing.md")
-	tests := regexp.MustCompile(`(?ms)^func Test.*?^}`).FindAllString(read("guide_test.go"), -1)
+	tests := regexp.MustCompile(`(?ms)^func Test.*?^}`).FindAllString(read("guide_test.go")+read("../examples/faults/guide_test.go"), -1)
 	if len(tests) == 0 {
 		t.Fatal("guide_test.go has no tests")
 	}

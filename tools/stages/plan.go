@@ -94,7 +94,7 @@ var plan = []stage{
 	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
-		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/identity test/sim", skip: suffixed},
+		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/identity test/sim examples/faults", skip: suffixed},
 	}},
 	{"identity", gateTier, []step{{in: "test/identity", skip: long}}}, // alone: it starts dozens of servers
 	{"simulators", gateTier, []step{{in: "test/sim", skip: long, mode: noRace}}},
@@ -112,6 +112,7 @@ var plan = []stage{
 	{"other-stores", fullTier(), []step{{in: sqlStores + programs, except: wholeCommand, skip: suffixed}}},
 	{"command-tools", fullTier(), []step{{in: wholeCommand, run: commandTools, skip: suffixed}}},
 	{"demo-and-compare", fullTier(), []step{{script: command("scripts/demo")}, {script: command("scripts/compare", "--rounds=1")}}},
+	{"faults-example", fullTier(), []step{{in: "examples/faults"}}},
 	{"long-stores", fullTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
 	{"long-others", fullTier("long"), []step{
 		{in: "...", except: suites + mainStores + sqlStores + "test/sim", run: long},

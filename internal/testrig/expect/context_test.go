@@ -71,7 +71,7 @@ func waitsWithoutDeadline(t *testing.T, tree fs.FS) (found []token.Position) {
 		switch {
 		case err == nil && d.IsDir() && (strings.HasPrefix(name, ".") && name != "." || name == "test/sim"): // the simulator's time is virtual
 			return fs.SkipDir
-		case err != nil || !strings.HasSuffix(name, "_test.go") || name == "storetest/guide_test.go": // an example for users
+		case err != nil || !strings.HasSuffix(name, "_test.go") || strings.HasSuffix(name, "/guide_test.go"): // an example for users
 			return err
 		}
 		source, err := fs.ReadFile(tree, name)
