@@ -48,10 +48,14 @@ func (s *store) Traits() driver.Traits {
 	if s.o.Counter {
 		fencing = driver.FencingVolatile
 	}
+	var survives driver.Faults
+	if len(s.nodes) > s.quorum {
+		survives = driver.FaultServer | driver.FaultPartition
+	}
 	return driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "redlock", Fencing: fencing, Ends: driver.EndsClock,
 		MinTTL: minTTL, MaxTTL: s.o.MaxTTL, Extend: true, Shared: true, Slots: true, NumberedSlots: true, Records: true, Detach: true,
-		Survives: driver.FaultServer | driver.FaultPartition,
+		Survives: survives,
 	}, Slack: 2 * time.Millisecond, Batch: maxBatch, Calls: 4, Prompt: true, SameName: true}
 }
 
