@@ -95,7 +95,8 @@ type Result struct {
 	Failed error // the last error; what could not be measured is 0
 
 	// P50, P99, Many, OneName and HandOff with [lock.WithToken], which the other measurements
-	// do not pass. They are 0 if the Locker has no fencing tokens.
+	// do not pass. They are 0 if the Locker has no fencing tokens. With fencing=counter, Redis and
+	// Redlock issue a token for every lock, so there the other measurements include its cost too.
 	TokenP50, TokenP99 time.Duration
 	TokenMany          float64
 	TokenOneName       float64

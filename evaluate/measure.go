@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/benchtable"
 	"github.com/interlock-go/lock/internal/engine/optional"
+	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
 // benchmark collects the samples of one Locker.
@@ -30,11 +31,17 @@ type benchmark struct {
 	turns        []Turn
 }
 
+// withoutToken overrides a Locker that was opened with [lock.WithToken].
+var withoutToken = settings.Func(func(s *settings.Lock) error {
+	s.Fenced = false
+	return nil
+})
+
 func newBenchmark(name string, l lock.Locker, o *Options) *benchmark {
 	notOpen := optional.NotOpen(l) // first: the Guarantees are unknown until it is nil
 	g := l.Guarantees()
 	b := &benchmark{Options: o, lockers: [2]lock.Locker{l, l}, givenUp: notOpen}
-	b.plain, b.token = newRow(b, name), newRow(b, name+benchtable.TokenSuffix, lock.WithToken())
+	b.plain, b.token = newRow(b, name, withoutToken), newRow(b, name+benchtable.TokenSuffix, lock.WithToken())
 	b.result = Result{Name: name, Guarantees: g, TTL: cmp.Or(o.TTL, min(max(2*time.Second, g.MinTTL), g.MaxTTL))}
 	b.result.describe(l)
 	if peer := o.Peers[name]; peer != nil {

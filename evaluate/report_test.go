@@ -71,3 +71,38 @@ func TestReport_MarksNoiseInsteadOfListingIt(t *testing.T) {
 		t.Errorf("the ties are listed:\n%v", r)
 	}
 }
+
+func TestReport_Cells_AreTrueWithoutNotes(t *testing.T) {
+	const cluster = lock.FaultServer | lock.FaultPartition
+	result := func(backend string, f lock.Fencing, survives lock.Faults, rate float64) Result {
+		g := lock.Guarantees{Backend: backend, Fencing: f, Survives: survives, MaxTTL: time.Minute}
+		return Result{Name: backend, Guarantees: g, OneName: rate, TokenOneName: rate - 1, LongestOne: time.Second}
+	}
+	r := &Report{Options: Options{Rounds: 7, Callers: 4}, Results: []Result{
+		result("redis", lock.FencingNone, 0, 300),
+		result("redlock", lock.FencingVolatile, cluster, 400),
+		result("etcd", lock.FencingConsensus, lock.FaultRestart, 200),
+		result("zookeeper", lock.FencingConsensus, lock.FaultRestart|cluster, 100),
+	}}
+	r.Results[0].TokenOneName = 0
+	checkRows(t, r,
+		"Survives a restart | no | no | yes | yes",
+		"Survives a server loss | no | yes | with 3 servers | yes",
+		"Survives a partition | no | yes | with 3 servers | yes",
+		"Survives a clock jump | no | no | no | no",
+		"Locks/s, 4 callers | 300 | not measured | 200 | 100\n | with tokens | - | *399 | 199 | 99",
+		"Longest wait | 1s | 1s (tokens) | 1s | 1s")
+}
+
+func TestCompare_LockerAsksForTokens_PlainRowDoesNot(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		l, err := lock.New(slowStore{memory.NewStore(), lock.FencingDurable}, lock.WithToken())
+		expect.OK(t, err)
+		defer l.Close()
+		r, err := Compare(t.Context(), map[string]lock.Locker{"a": l}, Options{Rounds: 1, Callers: 2})
+		expect.OK(t, err)
+		if x := r.Results[0]; x.P50 >= x.TokenP50 {
+			t.Errorf("a lock takes %v without a token, and %v with one", x.P50, x.TokenP50)
+		}
+	})
+}

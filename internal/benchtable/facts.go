@@ -3,6 +3,7 @@ package benchtable
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
@@ -13,7 +14,7 @@ type guarantees = driver.Guarantees
 // facts returns the sections that need no measurement.
 func (c comparison) facts() []Section {
 	survives := func(fault driver.Faults) Row {
-		return c.flag("Survives a "+fault.String(), func(g guarantees) bool { return g.Survives&fault != 0 })
+		return c.guarantee("Survives a "+fault.String(), func(g guarantees) string { return survival(g, fault) })
 	}
 	return []Section{
 		{"Guarantees", []Row{
@@ -61,7 +62,8 @@ func (c comparison) notes() (notes []string) {
 	add(func(g guarantees) bool { return g.Fencing == driver.FencingVolatile },
 		`Volatile tokens can go backwards after a failover or a restart that loses data. A config entry for correctness opts in to that risk with "fencing: volatile".`)
 	add(hasTokensOff, "Redis and Redlock issue volatile tokens if the URL has the parameter fencing=counter.")
-	add(lacksCluster, "The guarantees are those of the measured servers. A cluster of three etcd or ZooKeeper servers also survives a server loss and a partition.")
+	add(AlwaysPaysForTokens, "With fencing=counter, every lock on Redis and Redlock gets a token. To measure them without tokens, leave that parameter out.")
+	add(lacksCluster, `A store that survives a fault "with 3 servers" did not have three usable ones here. Replication makes it slower.`)
 	if slices.ContainsFunc(c.stores, func(x *result) bool { return x.EndsWithConnection }) {
 		notes = append(notes, "A lock that ends with its connection is free soon after its process crashes, but a healthy holder loses it "+
 			"when the connection breaks. If the whole host dies, recovery takes the TTL or longer.")
@@ -69,17 +71,34 @@ func (c comparison) notes() (notes []string) {
 	add(func(g guarantees) bool { return g.Backend == "postgres" || g.Backend == "mysql" },
 		"On Postgres and MySQL, the slower SQL table (postgres+table://, mysql+table://) has job records and tickets, and its locks outlast a connection.")
 	return append(notes,
+		"A restart is a crash of all servers. In a partition, the servers are cut off from each other.",
 		"Job records run a job once per period. Tickets pass a lock to a later process.",
 		"Hand-off is the time from a release until a waiter has the lock, and recovery the time from a crash. If recovery grows with the TTL, expect it to take about the configured TTL.")
 }
 
 func hasTokensOff(g guarantees) bool {
-	isRedis := g.Backend == "redis" || g.Backend == "redlock"
-	return isRedis && g.Fencing == driver.FencingNone
+	return isRedis(g.Backend) && g.Fencing == driver.FencingNone
+}
+
+// AlwaysPaysForTokens reports whether even the locks that ask for no token are slower than they
+// would be with the store's tokens turned off.
+func AlwaysPaysForTokens(g guarantees) bool {
+	issuer, _, _ := strings.Cut(g.Backend, "+") // during a move
+	return isRedis(issuer) && g.Fencing != driver.FencingNone
+}
+
+func isRedis(backend string) bool { return backend == "redis" || backend == "redlock" }
+
+func survival(g guarantees, fault driver.Faults) string {
+	needsCluster := fault == driver.FaultServer || fault == driver.FaultPartition
+	if needsCluster && lacksCluster(g) {
+		return "with 3 servers"
+	}
+	return yesNo(g.Survives&fault != 0)
 }
 
 func lacksCluster(g guarantees) bool {
-	canCluster := g.Backend == "etcd" || g.Backend == "zookeeper"
+	canCluster := slices.Contains([]string{"redlock", "etcd", "zookeeper", "mongodb"}, g.Backend)
 	return canCluster && g.Survives&driver.FaultServer == 0
 }
 

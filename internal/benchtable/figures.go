@@ -39,22 +39,55 @@ func (c comparison) speed(callers int) []Section {
 	perSecond := fmt.Sprintf("Locks/s, %d callers", callers)
 	return []Section{
 		{"Free locks", []Row{
-			c.figure("Acquire and release, p50", duration, ranking{ColumnP50, ""}, func(x *result) float64 { return float64(x.P50) }),
+			c.withoutTokens("Acquire and release, p50", duration, ranking{ColumnP50, ""}, func(x *result) float64 { return float64(x.P50) }),
 			c.figure(withTokens, duration, ranking{ColumnP50, TokenSuffix}, func(x *result) float64 { return float64(x.TokenP50) }),
-			c.figure("Acquire and release, p99", duration, unranked, func(x *result) float64 { return float64(x.P99) }),
+			c.withoutTokens("Acquire and release, p99", duration, unranked, func(x *result) float64 { return float64(x.P99) }),
 			c.figure(withTokens, duration, unranked, func(x *result) float64 { return float64(x.TokenP99) }),
-			c.figure(perSecond, rate, ranking{ColumnMany, ""}, func(x *result) float64 { return x.Many }),
+			c.withoutTokens(perSecond, rate, ranking{ColumnMany, ""}, func(x *result) float64 { return x.Many }),
 			c.figure(withTokens, rate, ranking{ColumnMany, TokenSuffix}, func(x *result) float64 { return x.TokenMany }),
 		}},
 		{"One busy lock", []Row{
-			c.figure("Hand-off", duration, ranking{ColumnHandOff, ""}, func(x *result) float64 { return float64(x.HandOff) }),
+			c.withoutTokens("Hand-off", duration, ranking{ColumnHandOff, ""}, func(x *result) float64 { return float64(x.HandOff) }),
 			c.figure(withTokens, duration, ranking{ColumnHandOff, TokenSuffix}, func(x *result) float64 { return float64(x.TokenHandOff) }),
-			c.figure(perSecond, rate, ranking{ColumnOneName, ""}, func(x *result) float64 { return x.OneName }),
+			c.withoutTokens(perSecond, rate, ranking{ColumnOneName, ""}, func(x *result) float64 { return x.OneName }),
 			c.figure(withTokens, rate, ranking{ColumnOneName, TokenSuffix}, func(x *result) float64 { return x.TokenOneName }),
 			c.figure("Fairness (1 is best)", index, unranked, func(x *result) float64 { return x.Jain }),
-			c.figure("Longest wait", duration, unranked, func(x *result) float64 { return float64(x.LongestOne) }),
+			c.longestWait(),
 		}},
 	}
+}
+
+// withoutTokens is figure for a row above one with tokens. It leaves out the figures that paid for
+// tokens. Such a store might be the best without them, so no other is then marked as that.
+func (c comparison) withoutTokens(label string, u unit, r ranking, of func(*result) float64) Row {
+	paid := func(x *result) bool { return AlwaysPaysForTokens(x.Guarantees) && of(x) != 0 }
+	row := c.figure(label, u, r, func(x *result) float64 {
+		if paid(x) {
+			return 0
+		}
+		return of(x)
+	})
+	if !slices.ContainsFunc(c.stores, paid) {
+		return row
+	}
+	for i, x := range c.stores {
+		row.Cells[i].Best = false
+		if paid(x) {
+			row.Cells[i].Text = "not measured"
+		}
+	}
+	return row
+}
+
+// longestWait has no row with tokens below it, so its cells say if they paid for them.
+func (c comparison) longestWait() Row {
+	row := c.figure("Longest wait", duration, unranked, func(x *result) float64 { return float64(x.LongestOne) })
+	for i, x := range c.stores {
+		if AlwaysPaysForTokens(x.Guarantees) && x.LongestOne > 0 {
+			row.Cells[i].Text += " (tokens)"
+		}
+	}
+	return row
 }
 
 // figure does not rank a failed store, since it lacks some of the rounds.

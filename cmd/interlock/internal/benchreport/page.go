@@ -68,10 +68,13 @@ func (r *Report) WritePage(w io.Writer) error {
 	return pageTemplate.Execute(w, page)
 }
 
-// withTokenRows follows each store with a row for its latency with fencing tokens.
+// withTokenRows returns the rows for each store's latency without fencing tokens, and with them.
 func withTokenRows(stores []*Result) (rows []*Result) {
 	for _, x := range stores {
-		rows = append(rows, x, &Result{Name: x.Name + benchtable.TokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
+		if !x.AlwaysPaysForTokens {
+			rows = append(rows, x)
+		}
+		rows = append(rows, &Result{Name: x.Name + benchtable.TokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
 	}
 	return rows
 }

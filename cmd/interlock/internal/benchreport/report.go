@@ -76,6 +76,8 @@ type Result struct {
 	Slots   bool `json:"slots"`
 	Records bool `json:"records"`
 	Tickets bool `json:"tickets"`
+
+	AlwaysPaysForTokens bool `json:"-"`
 }
 
 // New converts r, and keeps the order of its stores. entries are needed only if some have equal URLs.
@@ -97,6 +99,7 @@ func New(r *evaluate.Report, entries ...Entry) *Report {
 			ConfiguredTTL: seconds(x.ConfiguredTTL), MinTTL: seconds(g.MinTTL), MaxTTL: seconds(g.MaxTTL),
 			EndsWithConnection: x.EndsWithConnection, RecoveryGrowsWithTTL: x.RecoveryGrowsWithTTL,
 			Extend: g.Extend, Shared: g.Shared, Slots: g.Slots, Records: g.Records, Tickets: g.Detach,
+			AlwaysPaysForTokens: benchtable.AlwaysPaysForTokens(g),
 		}
 		if x.Failed != nil {
 			s.Err = x.Failed.Error()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/evaluate"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -61,6 +62,24 @@ func TestWritePage_SeveralStores_AreColumnsWithMarksForNoise(t *testing.T) {
 	} {
 		if got := strings.Count(out.String(), part); got != want {
 			t.Errorf("the page has %q %d times, want %d", part, got, want)
+		}
+	}
+}
+
+func TestReport_TokensOnEveryLock_OnlyJSONHasThePlainFigure(t *testing.T) {
+	r := New(&evaluate.Report{
+		Results: []evaluate.Result{{
+			Name: "a", Guarantees: lock.Guarantees{Backend: "redlock", Fencing: lock.FencingVolatile},
+			P50: 123 * time.Millisecond, TokenP50: 124 * time.Millisecond,
+		}},
+		Rates: map[string][]evaluate.Rate{"a": {{Callers: 1, PerSecond: 8}, {Callers: 2, PerSecond: 16}}},
+	})
+	var out strings.Builder
+	expect.OK(t, r.WritePage(&out))
+	expect.OK(t, r.WriteJSON(&out))
+	for part, want := range map[string]int{"123ms": 0, "124ms": 2, "a+token</span>": 1, `"p50_seconds":0.123000`: 1} {
+		if got := strings.Count(out.String(), part); got != want {
+			t.Errorf("the page and the JSON have %q %d times, want %d", part, got, want)
 		}
 	}
 }
