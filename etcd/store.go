@@ -30,6 +30,7 @@ type store struct {
 	lastWaitLease atomic.Pointer[lease]
 	uncontended   atomic.Int64 // how many locks were free since a claim last had a place in a queue
 	keys          keyCache
+	urlFindings   []checkup.Finding
 
 	open       context.Context // ends when Close begins
 	beginClose context.CancelFunc
@@ -181,8 +182,12 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 
 // Checkup implements [checkup.Patient].
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	return st.client.Checkup(ctx)
+	found, err := st.client.Checkup(ctx)
+	return append(found, st.urlFindings...), err
 }
+
+// Warnings returns those about the URL.
+func (st *store) Warnings() []string { return checkup.Warnings(st.urlFindings) }
 
 // Close revokes the leases, and closes the connections of a URL. If a lock was not
 // freed because its work may still run, its lease is left to expire.

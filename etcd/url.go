@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/etcd/internal/transport"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -21,7 +22,7 @@ func init() { driver.Register(open, "etcd", "etcds") }
 // foreign has the settings of etcdctl and other clients.
 var foreign = urlparam.Table{
 	urlparam.Ignore(`timeout dial_timeout connect_timeout command_timeout request_timeout keepalive_time keepalive_timeout
-		dial_keepalive_time dial_keepalive_timeout auto_sync_interval permit_without_stream max_call_send_msg_size max_call_recv_msg_size`),
+		dial_keepalive_time dial_keepalive_timeout permit_without_stream max_call_send_msg_size max_call_recv_msg_size`),
 	urlparam.Refuse("user username password endpoints discovery_srv", "write etcd://user:password@h1:2379,h2:2379, or etcds:// for TLS"),
 	urlparam.Refuse("namespace key_prefix", "write prefix=NAME"),
 	urlparam.Refuse("lease_ttl session_ttl", "write ttl with a unit, as in ttl=30s"),
@@ -29,6 +30,7 @@ var foreign = urlparam.Table{
 
 // open returns the store of a URL: see the package comment.
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
+	findings := readAutoSync(u)
 	config, o := parse(u)
 	if err := u.Check(); err != nil {
 		return nil, err
@@ -39,13 +41,31 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		return nil, fmt.Errorf("%s: %w", endpoints, err)
 	}
 	if contract.IsReadOnly(ctx) {
-		return newStore(client, o), nil
+		st := newStore(client, o)
+		st.urlFindings = findings
+		return st, nil
 	}
 	st, err := startStore(ctx, client, o)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", endpoints, err)
 	}
+	st.urlFindings = findings
 	return st, nil
+}
+
+// readAutoSync accepts the parameter with which other clients follow the cluster's members.
+func readAutoSync(u *driver.URL) []checkup.Finding {
+	const name = "auto_sync_interval"
+	interval := urlparam.Table{urlparam.Alias(name, "")}.Read(u).Value(name)
+	if isOff := !strings.ContainsAny(interval, "123456789"); isOff {
+		return nil
+	}
+	return []checkup.Finding{{
+		What: name + " in the URL is ignored",
+		Why:  "locks are lost once all the URL's members are replaced by ones at other addresses",
+		Mend: "remove it, and list host names that will lead to the new members too",
+		Note: true, Warn: true,
+	}}
 }
 
 func parse(u *driver.URL) (clientv3.Config, Options) {

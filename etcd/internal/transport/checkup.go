@@ -170,7 +170,7 @@ func (c *Client) checkMember(ctx context.Context, f *findings, m *pb.Member, sta
 			fmt.Sprintf("compare its %d MB with --quota-backend-bytes", status.DbSize>>20)))
 	} else if quota > 0 && status.DbSize > quota/10*8 {
 		f.grave(fmt.Sprintf("%s: database uses %d MB of its %d MB quota", name, status.DbSize>>20, quota>>20), "at the quota no lock can be acquired; compaction frees space, but discards the history of all programs' keys",
-			"etcdctl compact $(etcdctl endpoint status -w json | jq '.[0].Status.header.revision') && etcdctl defrag --cluster")
+			"etcdctl compact $(etcdctl endpoint status -w json | jq '.[0].Status.header.revision'), then etcdctl defrag on each member while it is a follower (etcdctl move-leader)")
 	}
 }
 
@@ -196,7 +196,7 @@ func (c *Client) checkAlarms(ctx context.Context, f *findings) error {
 	}
 	for _, a := range alarms.Alarms {
 		if a.Alarm == pb.AlarmType_NOSPACE {
-			f.grave(fmt.Sprintf("member %x has a NOSPACE alarm", a.MemberID), "no lock can be acquired", "free space (etcdctl compact, etcdctl defrag --cluster), then: etcdctl alarm disarm")
+			f.grave(fmt.Sprintf("member %x has a NOSPACE alarm", a.MemberID), "no lock can be acquired", "free space (etcdctl compact, and etcdctl defrag on each member while it is a follower), then: etcdctl alarm disarm")
 		} else {
 			f.grave(fmt.Sprintf("member %x has a %v alarm", a.MemberID, a.Alarm), "members may disagree on who holds a lock", "replace that member from a healthy one")
 		}

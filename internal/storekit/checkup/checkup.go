@@ -21,6 +21,9 @@ type Finding struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Note marks what may well be harmless. It does not affect doctor's exit code.
 	Note bool `json:"note,omitempty"`
+	// Warn has a Note logged as a warning. It is for a likely mistake in a released URL, for which
+	// doctor must keep its exit code.
+	Warn bool `json:"-"`
 }
 
 // Unchecked reports a check that a missing permission or a server setting prevented. mend
@@ -40,7 +43,10 @@ func Warnings(findings []Finding) []string {
 	var all []string
 	for _, f := range findings {
 		if f.Note {
-			f.What = noteLabel + f.What + ", so " + f.Why
+			f.What += ", so " + f.Why
+		}
+		if f.Note && !f.Warn {
+			f.What = noteLabel + f.What
 		}
 		all = append(all, f.What+": "+f.Mend)
 	}

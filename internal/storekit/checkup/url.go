@@ -18,6 +18,7 @@ func KeepLocks(how string) string {
 
 var (
 	variable      = regexp.MustCompile(`\$(?:\{([A-Za-z_]\w*)(?:[:-][^}]*)?\}|\(([A-Za-z_]\w*)\))`) // the second is Kubernetes' form
+	shellVariable = regexp.MustCompile(`\$[A-Za-z_]\w*`)
 	afterMistyped = regexp.MustCompile(`([?;&])(\w+)=`)
 	passwordName  = regexp.MustCompile(`(?i)password|pwd|secret`)
 )
@@ -56,7 +57,7 @@ func URL(text string) []Finding {
 func findVariables(where, value string) []Finding {
 	m := variable.FindStringSubmatch(value)
 	if m == nil {
-		return nil
+		return findShellVariables(where, value)
 	}
 	shown, encoded := "${"+m[1]+"}", "%24%7B"+m[1]+"%7D"
 	if m[1] == "" {
@@ -69,6 +70,20 @@ func findVariables(where, value string) []Finding {
 	return []Finding{{
 		What: where + " has the unreplaced variable " + shown,
 		Why:  "a program that replaces it can hold the same lock at the same time", Mend: KeepLocks(how),
+	}}
+}
+
+// findShellVariables finds $NAME. It does not show the name, which may be the end of a secret.
+func findShellVariables(where, value string) []Finding {
+	isVariable := func(word string) bool { return word != "$user" && word != "$external" } // Postgres and MongoDB read these
+	if !slices.ContainsFunc(shellVariable.FindAllString(value, -1), isVariable) {
+		return nil
+	}
+	return []Finding{{
+		What: where + " has an unreplaced $NAME (a config file replaces only ${NAME})",
+		Why:  "a program whose shell replaces it can hold the same lock at the same time",
+		Mend: KeepLocks(`write its "$" as "%24"`),
+		Note: true, Warn: true,
 	}}
 }
 

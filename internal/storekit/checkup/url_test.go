@@ -29,6 +29,9 @@ func TestURL_Mistake_NamesTheSpellingThatKeepsItsMeaning(t *testing.T) {
 		{"redis://h?prefix=${STAGE:-hunter2}", "$", `"%24"`},
 		{"redis://h?prefix=${file:/run/stage}", "$", `"%24"`},
 		{"redis://h?prefix=$(STAGE)", "$(STAGE)", "%24(STAGE)"},
+		{"redis://h?prefix=$STAGE", "$", `"%24"`},
+		{"etcd://h/shop-$hunter2", "$", `"%24"`},
+		{"postgres://h/db?prefix=$username", "$", `"%24"`},
 		{"redis://h?owner=${HOSTNAME}", "$", `"%24"`},
 		{"redis://h?prefix=shop?ttl=15s", "?ttl=", "%3Fttl="},
 		{"redis://h?owner=me?prefix=shop", "?prefix=", "%3Fprefix="},
@@ -57,9 +60,17 @@ func TestURL_Ordinary_HasNoFinding(t *testing.T) {
 		"postgres://h/db?search_path=$user,public",
 		"mongodb://h/db?authSource=$external",
 		"file:///srv/R&D",
+		"redis://:a$bc@h?prefix=US$5&sentinel_password=a$bc",
 	} {
 		if found := URL(url); len(found) > 0 {
 			t.Errorf("%s: %v", url, found)
 		}
+	}
+}
+
+func TestURL_ShellVariable_IsWarningButNoProblem(t *testing.T) {
+	found := URL("redis://h?prefix=$STAGE")
+	if len(found) != 1 || !found[0].Note || IsNote(Warnings(found)[0]) {
+		t.Errorf("got %+v, logged as %q", found, Warnings(found))
 	}
 }
