@@ -70,7 +70,7 @@ func Find(url string) (*URL, Opener, error) {
 func (open Opener) Open(ctx context.Context, u *URL) (Store, error) {
 	s, err := open(ctx, u)
 	if err != nil {
-		return nil, hideSecrets(err, u)
+		return nil, explainPassword(hideSecrets(err, u), u)
 	}
 	if v := reflect.ValueOf(s); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, fmt.Errorf("%w: its Opener returned no Store", ErrUnsupported)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -65,6 +66,8 @@ func ParseURL(s string) (*URL, error) {
 	if err != nil {
 		if strings.Contains(s, "${") {
 			err = fmt.Errorf("%w; it may have an unreplaced variable, which only config.Load and --config replace", err)
+		} else if shellVariable.MatchString(s) {
+			err = fmt.Errorf("%w; it may have an unreplaced $NAME: a config file replaces only ${NAME}", err)
 		}
 		return nil, fmt.Errorf("%w: URL: %w", ErrInvalid, err)
 	}
@@ -339,3 +342,6 @@ func formatRedacted(f fmt.State, verb rune, text, goText string) {
 	}
 	io.WriteString(f, text) //nolint:errcheck // fmt keeps the error
 }
+
+// shellVariable matches a $NAME in place of the whole URL, a host or a port.
+var shellVariable = regexp.MustCompile(`(^|[/@,:])\$[A-Za-z_][^@]*$`)

@@ -241,9 +241,13 @@ func (u *URL) Check() error {
 		return fmt.Errorf("%w: URL: %s:// does not support Unix sockets", ErrInvalid, u.Scheme)
 	}
 	for i, p := range u.inner().params {
-		if !p.read {
-			return fmt.Errorf("%w: URL: %s is unknown (%s)", ErrInvalid, u.describe(i, p.name), u.suggest(p.name))
+		if p.read {
+			continue
 		}
+		if remedy := misplaced(p.name); remedy != "" {
+			return fmt.Errorf("%w: URL: %s does not apply to %s:// (%s)", ErrInvalid, u.describe(i, p.name), u.Scheme, remedy)
+		}
+		return fmt.Errorf("%w: URL: %s is unknown (%s)", ErrInvalid, u.describe(i, p.name), u.suggest(p.name))
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
-var errPooler = fmt.Errorf("%w: advisory locks need a pooler in session mode with a reset query, which sends them all to the primary: set pool_mode=session and server_reset_query, connect directly, or keep locks in a table with postgres+table://", driver.ErrUnsupported)
+var errPooler = fmt.Errorf("%w: advisory locks need a pooler in session mode with a reset query: set pool_mode=session and server_reset_query, connect directly, or keep locks in a table with postgres+table://", driver.ErrUnsupported)
 
 // markSetting is the setting in which the server's session stores session.mark. Each statement
 // that a lock depends on checks the mark, so on another client's session it does nothing.

@@ -58,7 +58,7 @@ func parse(u *driver.URL) (address, Options) {
 		RawKeys:        u.Bool("raw_keys", false),
 		Replicas:       u.Int("replicas", 0, 0, 100),
 		ReplicaTimeout: u.Duration("replica_timeout", time.Second),
-		Counter:        u.Choice("fencing", "none", "none", "counter") == "counter",
+		Counter:        redisconn.WantsCounter(u),
 		AllowEviction:  u.Choice("eviction", "refuse", "refuse", "allow") == "allow",
 	}
 	limit := ioTimeout

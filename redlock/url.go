@@ -27,7 +27,7 @@ func parseOptions(u *driver.URL) (Options, redisconn.Access, error) {
 		Prefix:        u.Str("prefix", ""),
 		NodeTimeout:   u.Duration("node_timeout", 0),
 		MaxTTL:        u.Duration("max_ttl", defaultMaxTTL),
-		Counter:       u.Choice("fencing", "none", "none", "counter") == "counter",
+		Counter:       redisconn.WantsCounter(u),
 		RawKeys:       u.Bool("raw_keys", false),
 		AllowEviction: u.Choice("eviction", "refuse", "refuse", "allow") == "allow",
 	}

@@ -176,3 +176,12 @@ func (a *Access) Options(dial, io time.Duration) goredis.UniversalOptions {
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
 }
+
+// WantsCounter reads the parameter fencing, which a config entry has as a key with other values.
+func WantsCounter(u *driver.URL) bool {
+	var level driver.Fencing
+	if level.UnmarshalText([]byte(u.Str("fencing", ""))) == nil && level != driver.FencingNone {
+		u.Mistake(`parameter "fencing" must be none or counter: write fencing=counter in the URL, and "fencing: volatile" as a key of the config entry`)
+	}
+	return u.Choice("fencing", "none", "none", "counter") == "counter"
+}
