@@ -41,3 +41,17 @@ func Committed(resource string, err error) error {
 	}
 	return Unconfirmed(resource, err)
 }
+
+// EndedByWrite wraps the error of a COMMIT whose transaction the user's function has ended. It
+// matches ErrUnconfirmed, because drivers do not tell whether that function committed.
+func EndedByWrite(resource string, err error) error {
+	return fmt.Errorf("fence %q: %w: %w", resource, endedByWriteError{}, err)
+}
+
+type endedByWriteError struct{}
+
+func (endedByWriteError) Error() string {
+	return "the function called Rollback or Commit: remove that call, even a deferred one, because Write ends the transaction itself"
+}
+
+func (endedByWriteError) Unwrap() error { return ErrUnconfirmed }
