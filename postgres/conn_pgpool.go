@@ -55,13 +55,33 @@ func detectPgpool(ctx context.Context, c querier) (pgpool, error) {
 	if config["failover_on_backend_shutdown"] == "off" || config["backend_clustering_mode"] == "raw" {
 		return pgpool{found: true}, nil
 	}
-	nodes, err := c.query(ctx, "SHOW pool_nodes")
+	if failsOver, alike := backendsFailOver(config); alike {
+		return pgpool{found: true, failsOver: failsOver}, nil
+	}
+	nodes, err := c.query(ctx, "SHOW pool_nodes") // it waits for a silent standby
 	keepsPrimary := slices.ContainsFunc(nodes, func(columns []string) bool {
 		const id, status = 0, 3 // the role follows the status, at a position that depends on the version
 		isPrimary := len(columns) > status && slices.Contains(columns[status:], "primary")
-		return isPrimary && strings.Contains(config["backend_flag"+columns[id]], "DISALLOW_TO_FAILOVER")
+		return isPrimary && isKept(config, columns[id])
 	})
 	return pgpool{found: true, failsOver: !keepsPrimary}, err
+}
+
+// backendsFailOver reports whether Pgpool-II may detach its backends, if that is alike for all of them.
+func backendsFailOver(config map[string]string) (failsOver, alike bool) {
+	var someKept, someDetached bool
+	for name := range config {
+		if id, isFlag := strings.CutPrefix(name, "backend_flag"); isFlag {
+			someKept = someKept || isKept(config, id)
+			someDetached = someDetached || !isKept(config, id)
+		}
+	}
+	return someDetached, someKept != someDetached
+}
+
+// isKept reports whether Pgpool-II never detaches the backend with that id.
+func isKept(config map[string]string, id string) bool {
+	return strings.Contains(config["backend_flag"+id], "DISALLOW_TO_FAILOVER")
 }
 
 // isDirect reports whether the server sees the connection's own address.

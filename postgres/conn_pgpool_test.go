@@ -182,6 +182,23 @@ func TestPgpool_Termination_KeepsThePrimary_Long(t *testing.T) {
 	}
 }
 
+// SHOW pool_nodes would wait for the standby.
+func TestDetectPgpool_SilentStandby_DoesNotWait(t *testing.T) {
+	t.Parallel()
+	servers := startReplicated(t)
+	url := servers.pgpool(t, "backend_flag0 = 'DISALLOW_TO_FAILOVER'", "backend_flag1 = 'DISALLOW_TO_FAILOVER'", "backend_weight1 = 0",
+		"health_check_period = 3600", "health_check_user = 'postgres'", "sr_check_period = 3600", "connect_timeout = 0") // with these checks on, it asks each server
+	conn, err := pgx.Connect(expect.Context(t), url) // now: Pgpool opens no session while an attached standby is silent
+	must(t, err)
+	defer conn.Close(t.Context())
+	must(t, servers[1].Pause())
+	defer func() { must(t, servers[1].Resume()) }()
+	got, err := detectPgpool(expect.Context(t), plainConn{conn.PgConn()})
+	if err != nil || got != (pgpool{found: true}) {
+		t.Errorf("got %+v, %v, want a Pgpool that keeps its primary", got, err)
+	}
+}
+
 // Pgpool also fails over if it cannot write to a backend, unless it has expected that one's end.
 func TestPgpool_BreakOfBusySession_KeepsThePrimary_Long(t *testing.T) {
 	url, ctx := startReplicated(t).pgpool(t, "failover_on_backend_shutdown = off"), expect.Context(t)
