@@ -45,7 +45,7 @@ type SQLTx interface {
 
 // InSQLTx is [InTx] for database/sql, sqlx and bun. Inside a GORM transaction:
 //
-//	err := pglock.InSQLTx(ctx, tx.Statement.ConnPool.(pglock.SQLTx), "", "sku:42")
+//	err := postgres.InSQLTx(ctx, tx.Statement.ConnPool.(postgres.SQLTx), "", "sku:42")
 func InSQLTx(ctx context.Context, tx SQLTx, prefix, name string) error {
 	tx = sqltx.Unwrap(tx)
 	if tx == nil {

@@ -92,7 +92,9 @@ type Options struct {
 // right, the error is [lock.ErrRefused], with the statements for an administrator.
 //
 // The Locker keeps one of db's connections until Close, so that it can renew its locks
-// while the application uses all others. So db must allow at least two.
+// while the application uses all others. So db must allow at least two. If that connection breaks,
+// or the database pauses for a few seconds, the Locker waits for another one like any caller, and
+// its locks can expire. So if long work can fill db, give the Locker a *sql.DB of its own.
 //
 // db must use autocommit, and an in-memory SQLite database is refused. With MySQL's driver, set
 // interpolateParams=true to save a round trip, and on MySQL itself innodb_lock_wait_timeout=1, so

@@ -17,7 +17,7 @@
 //
 // A lock can have two holders if the servers' tickTime is longer than [Options.Tick], which is 2 s
 // by default. It also can after the servers' files are restored or removed, and tokens then go
-// backwards. Set token_base to the highest token in your storage before you go on.
+// backwards. Set token_base well above your storage's highest token before you go on.
 //
 // # URL
 //
