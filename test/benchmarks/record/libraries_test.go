@@ -48,7 +48,7 @@ type trier interface {
 // hold is a lock that a client was given.
 type hold interface {
 	release(ctx context.Context) error
-	// mine is what a holder can learn of whether the lock is still its own.
+	// mine is what a holder knows of its lock without sending a request. See polled.
 	mine() bool
 }
 
@@ -60,15 +60,15 @@ var errNoCtx = errors.New("the call takes no ctx")
 
 // used is how each library was used, for the page.
 var used = []struct{ names, module, how string }{
-	{"Interlock", "", "Redis, Redlock (`node_timeout=300ms`), etcd, ZooKeeper and Postgres, with fencing tokens"},
-	{"redsync", "github.com/go-redsync/redsync/v4", "one Redis, or Redlock on three (redsync×3); no renewal; the holder checks `Until`"},
-	{"redislock", "github.com/bsm/redislock", "Redis; retries every 100 ms; no renewal; the holder polls `TTL`"},
+	{"Interlock", "", "Redis, Redlock (`node_timeout=300ms`), etcd, ZooKeeper and Postgres, with fencing tokens; polled with `Confirm`"},
+	{"redsync", "github.com/go-redsync/redsync/v4", "one Redis, or Redlock on three (redsync×3); no renewal; the holder checks `Until`; polled with `Extend`"},
+	{"redislock", "github.com/bsm/redislock", "Redis; retries every 100 ms; no renewal; the holder checks its clock; polled with `TTL`"},
 	{"rueidislock", "github.com/redis/rueidis", "Redis; `NoLoopTracking`, one key"},
 	{"SETNX", "", "plain `SETNX`, `EXPIRE` and `DEL`; the holder checks its clock"},
 	{"go-redis", "github.com/redis/go-redis/v9", "the client of redsync, redislock and SETNX; by default a command can outlive its context"},
-	{"concurrency.Mutex", "go.etcd.io/etcd/client/v3", "etcd; one session per process"},
+	{"concurrency.Mutex", "go.etcd.io/etcd/client/v3", "etcd; one session per process; polled with `IsOwner`"},
 	{"zk.Lock", "github.com/go-zookeeper/zk", "ZooKeeper; one connection per process; the holder checks `State`"},
-	{"goose-session, goose-table", "github.com/pressly/goose/v3", "Postgres migration locks: an advisory lock whose session the holder pings, and a table row"},
+	{"goose-session, goose-table", "github.com/pressly/goose/v3", "Postgres migration locks: an advisory lock, polled by a ping of its session, and a table row"},
 }
 
 func openRedis(p place) (all []*goredis.Client) {
@@ -136,30 +136,29 @@ func (c redislockClient) take(ctx context.Context, name string) (hold, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // without a deadline it waits for one TTL
 	defer cancel()
 	l, err := c.l.Obtain(ctx, name, c.ttl, &redislock.Options{RetryStrategy: redislock.LinearBackoff(100 * time.Millisecond)})
-	return redislockHold{l}, err
+	if err != nil {
+		return nil, err
+	}
+	asked := time.Now()
+	left, err := l.TTL(context.WithoutCancel(ctx)) // the library does not say when it sent the last try
+	return redislockHold{l, asked.Add(left)}, err
 }
 
 func (c redislockClient) try(ctx context.Context, name string) (hold, bool, error) {
+	until := time.Now().Add(c.ttl)
 	l, err := c.l.Obtain(ctx, name, c.ttl, nil)
-	return redislockHold{l}, errors.Is(err, redislock.ErrNotObtained), err
+	return redislockHold{l, until}, errors.Is(err, redislock.ErrNotObtained), err
 }
 
 func (c redislockClient) close() { c.r.Close() }
 
-type redislockHold struct{ l *redislock.Lock }
+type redislockHold struct {
+	l     *redislock.Lock
+	until time.Time
+}
 
 func (h redislockHold) release(ctx context.Context) error { return h.l.Release(ctx) }
-
-// mine asks the server, since nothing else can tell.
-func (h redislockHold) mine() bool {
-	return bounded(time.Second, func() error {
-		ttl, err := h.l.TTL(context.Background())
-		if err == nil && ttl <= 0 {
-			err = redislock.ErrLockNotHeld
-		}
-		return err
-	}) == nil
-}
+func (h redislockHold) mine() bool                        { return time.Now().Before(h.until) }
 
 func openRueidislock(_ context.Context, p place, ttl time.Duration) (client, error) {
 	l, err := rueidislock.NewLocker(rueidislock.LockerOption{
@@ -369,9 +368,7 @@ func (h sessionHold) release(ctx context.Context) error {
 	return h.l.SessionUnlock(ctx, h.conn)
 }
 
-func (h sessionHold) mine() bool {
-	return bounded(time.Second, func() error { return h.conn.PingContext(context.Background()) }) == nil
-}
+func (sessionHold) mine() bool { return true } // it does not tell
 
 func openGooseTable(_ context.Context, p place, ttl time.Duration) (client, error) {
 	db, err := openSQL(p)
@@ -447,4 +444,4 @@ func (h advisoryHold) release(ctx context.Context) error {
 	return err
 }
 
-func (h advisoryHold) mine() bool { return h.conn.PingContext(context.Background()) == nil }
+func (advisoryHold) mine() bool { return true }

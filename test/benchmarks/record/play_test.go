@@ -31,6 +31,8 @@ type cell struct {
 	lib   library
 	began time.Time
 
+	polled bool // holders ask the store about their locks
+
 	mu     sync.Mutex
 	over   bool // nothing more may be logged
 	steps  []step
@@ -256,7 +258,7 @@ func (u *user) watch(h hold) *trust {
 		defer close(tr.over)
 		for u.c.t.Context().Err() == nil {
 			asked := time.Now()
-			if !h.mine() {
+			if !u.c.stillHeld(h) {
 				u.c.say("%s is told that the lock is lost", u.name)
 				return
 			}

@@ -130,10 +130,10 @@ func (r *record) enter(t *testing.T, key string, is outcome, ours bool) {
 	defer r.mu.Unlock()
 	was := r.seen[key]
 	switch {
+	case strings.Contains(key, "/order/") && was.Fact == "no" && is.Fact == "yes": // a store without FIFO may keep the order by chance
 	case *update:
 		r.seen[key] = is
 	case is.Word == was.Word && is.Fact == was.Fact:
-	case strings.Contains(key, "/order/") && was.Fact == "no" && is.Fact == "yes": // a store without FIFO may keep the order by chance
 	case ours:
 		t.Errorf("%s says: %s: %s (-update writes it anew)", page, was.Word, was.Fact)
 	default:
@@ -192,6 +192,8 @@ func TestPage(t *testing.T) {
 const preface = `# Failure scenarios, compared
 
 Each row is a known way in which distributed locks fail, tested on real servers with Interlock and with other libraries for the same stores. **Bold** is a failure. *Italic* is a design choice or a documented limit. Links lead to reports of the problem, in any library.
+
+A holder checks its lock every few milliseconds, without sending a request. Only in the polled scenarios does it ask the store each time, if its library has a call for that.
 
 The TTL is 2 s where a lock must expire, 6 to 8 s in server failures, and otherwise usually 30 s. Times come from one run of 16 scenarios at a time on two cores, so they include waiting for a processor. They show only whether something takes milliseconds or seconds: for the time of a hand-off, see the [benchmarks](speed.md). In test/benchmarks:
 
