@@ -83,6 +83,7 @@ func BenchmarkEtcd(b *testing.B) {
 		callers(etcdCallersTable, 32, long),
 		callers(etcdCrowdTable, 128, long),
 		handOff(etcdHandOffTable),
+		handOff(etcdLongWait),
 		contend(etcdContendedTable, 8),
 		contend(etcdHoldTable, 8),
 		sale(etcdSale),

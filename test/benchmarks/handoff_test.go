@@ -21,6 +21,22 @@ var handOffTable = &table{
 	rows: []contestant{ping, baton, interlock, redislockPeer, redsyncPeer, rueidislockPeer},
 }
 
+// These are the hand-offs to a waiter that has waited for longWait more. By then etcd serves the
+// watch of concurrency.Mutex at once, and Interlock's waiter may need another request.
+var (
+	redisLongWait   = afterLongWait(handOffTable)
+	redlockLongWait = afterLongWait(redlockHandOff)
+	etcdLongWait    = afterLongWait(etcdHandOffTable)
+	zkLongWait      = afterLongWait(zkHandOffTable)
+	pgLongWait      = afterLongWait(pgHandOffTable)
+)
+
+const longWait = 150 * time.Millisecond
+
+func afterLongWait(t *table) *table {
+	return &table{name: t.name + "LongWait", columns: t.columns, rows: t.rows, hold: longWait}
+}
+
 // handOff is the time from the start of a Release to the return of
 // Acquire in the one other client, which waits.
 func handOff(t *table) workload {
@@ -29,8 +45,12 @@ func handOff(t *table) workload {
 
 func measureHandOff(b *testing.B, r *result, entries []*entry) {
 	perRound := sized(5, 1)
+	if r.rtt == near {
+		perRound = sized(31, 1) // with polling, single hand-offs differ widely
+	}
 	for _, e := range entries {
 		e.prepare(b)
+		e.extraRest = r.hold
 	}
 	inTurns(b, r, entries, func(ctx context.Context, e *entry) ([]float64, error) {
 		once := handOver
@@ -61,7 +81,7 @@ func pingOnce(ctx context.Context, e *entry, from int) (time.Duration, error) {
 
 // rest is long enough for the other client to have queued, and lets those that
 // poll be anywhere in their pause.
-func (e *entry) rest() { time.Sleep(2*pollEvery + 8*e.rtt + rand.N(pollEvery+e.rtt)) }
+func (e *entry) rest() { time.Sleep(e.extraRest + 2*pollEvery + 8*e.rtt + rand.N(pollEvery+e.rtt)) }
 
 func handOver(ctx context.Context, e *entry, from int) (time.Duration, error) {
 	type got struct {

@@ -41,8 +41,9 @@ var (
 	pgBesideTable    = &table{name: "PostgresBesideLocks", columns: pgContendedTable.columns, rows: pgContendedTable.rows}
 )
 
+// pgServer has connections to spare. If one workload used a third of them, waiters would poll in the next.
 func pgServer(b *testing.B) string {
-	return testserver.NeedPostgres(b, testserver.PostgresOptions{Own: true, Settings: []string{"max_connections=300"}}).URL()
+	return testserver.NeedPostgres(b, testserver.PostgresOptions{Own: true, Settings: []string{"max_connections=900"}}).URL()
 }
 
 func BenchmarkPostgres(b *testing.B) {
@@ -53,6 +54,7 @@ func BenchmarkPostgres(b *testing.B) {
 		callers(pgCallersTable, 32, short),
 		callers(pgCrowdTable, 128, short),
 		handOff(pgHandOffTable),
+		handOff(pgLongWait),
 		contend(pgContendedTable, 8),
 		contend(pgHoldTable, 8),
 		sale(pgSale),

@@ -16,6 +16,7 @@ func BenchmarkRedis(b *testing.B) {
 		callers(callersTable, 32, short),
 		callers(manyCallersTable, 128, short),
 		handOff(handOffTable),
+		handOff(redisLongWait),
 		contend(contendedTable, 8),
 		contend(crowdTable, 32),
 		contend(holdTable, 8),

@@ -75,6 +75,7 @@ func BenchmarkRedlock(b *testing.B) {
 		callers(redlockCallers, 32, short),
 		callers(redlockMany, 128, short),
 		handOff(redlockHandOff),
+		handOff(redlockLongWait),
 		contend(redlockCrowd, 8),
 		contend(redlockHold, 8),
 		sale(redlockSale),

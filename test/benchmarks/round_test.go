@@ -13,6 +13,8 @@ type entry struct {
 	wire    wire
 	rtt     time.Duration
 	lock    string // the name for which its clients contend
+
+	extraRest time.Duration // before a hand-off
 }
 
 // preparer is a client whose locks need something beforehand.

@@ -50,6 +50,7 @@ func BenchmarkZooKeeper(b *testing.B) {
 		callers(zkCallersTable, 32, long),
 		callers(zkCrowdTable, 128, long),
 		handOff(zkHandOffTable),
+		handOff(zkLongWait),
 		contend(zkContendedTable, 8),
 		contend(zkHoldTable, 8),
 		sale(zkSale),
