@@ -40,6 +40,7 @@ var (
 	work   func(ctx context.Context) error
 	pollTenants func(ctx context.Context, lists chan<- []string)
 	serveTenant func(ctx context.Context, name string, t leader.Term) error
+	sell func(ctx context.Context, tx *sql.Tx, sku string) error
 	testCheckout func(t *testing.T, l lock.Locker)
 )
 `
