@@ -54,7 +54,7 @@ func TestBench(t *testing.T) {
 		`Store redis file redis`,
 		`Suits correctness no( opt-in){2}`,
 		`Frozen holder's lock ends after TTL never after TTL`,
-		`Hand-off( FIGURE){3}\n with tokens -( FIGURE){2}`,
+		`Hand-off( FIGURE){2} not measured\n with tokens -( FIGURE){2}`,
 		`Recovery( FIGURE){3}`,
 		`measured at a TTL of 2s 2s 2s`,
 		`grows with the TTL yes no yes`,
