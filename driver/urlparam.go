@@ -74,8 +74,8 @@ func validParamName(s string) bool {
 
 // namedLikeSecret reports whether a parameter's name suggests a secret value.
 func namedLikeSecret(name string) bool {
-	if slices.Contains(common, name) {
-		return false // token_base is no secret
+	if name == "token_base" { // a fencing token is no secret
+		return false
 	}
 	name = strings.ToLower(name)
 	for _, s := range []string{"pass", "pwd", "secret", "token", "auth", "cred", "private"} {
@@ -317,10 +317,6 @@ func (u *URL) writeParams(b *strings.Builder) {
 		sep = "&"
 	}
 }
-
-// common are the parameters that every URL may have. Package lock reads them, not the
-// Opener.
-var common = []string{"ttl", "grace", "max_hold", "min_hold", "owner", "token_base", "renew"}
 
 // Unread returns the names of the parameters that were not read yet, in the URL's order.
 // An Opener can read those that its client library knows, and pass them on.

@@ -108,7 +108,7 @@ func openTargets(ctx context.Context, targets []benchTarget) (all []*benchStore,
 }
 
 func (s *benchStore) open(ctx context.Context) (err error) {
-	if s.url, err = withoutParams(s.url, holdParams...); err != nil {
+	if s.url, err = withoutParams(s.url, holdParams()...); err != nil {
 		return err
 	}
 	if s.locker, err = openStore(ctx, s.url); err != nil {

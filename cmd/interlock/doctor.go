@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/engine/settings"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 )
@@ -193,10 +192,10 @@ func hasProblem(all []checkup.Finding) bool {
 }
 
 func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err error) {
-	url, err := withoutParams(e.url, "owner", "renew") // lockerOptions reads the others
-	if err != nil {
+	if err := validateParams(e.url); err != nil {
 		return nil, err
 	}
+	url := strings.TrimSuffix(driver.TrimURL(e.url), "?")
 	u, open, err := driver.Find(url)
 	if err != nil {
 		return nil, err
@@ -213,7 +212,10 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	}
 	e.scheme = u.Scheme
 	log := report.New(report.Options{Quiet: true}).Logger() // the findings have the notes
-	opts := append(lockerOptions(u), lock.Logger(log))
+	params, err := settings.ReadParams(u)
+	if err != nil {
+		return nil, err
+	}
 	all = checkup.URL(e.url)
 	s, err := open.Open(contract.WithLogger(contract.WithReadOnly(ctx), log), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
@@ -222,7 +224,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 		return all, connhint.ForURL(u.Scheme, err)
 	}
 	e.traits = s.Traits()
-	if l, err := lock.New(s, opts...); err != nil {
+	if l, err := lock.New(s, params, lock.Logger(log)); err != nil {
 		defer s.Close() //nolint:errcheck // it has no locks
 		all = append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "lock.Open rejects this URL", Mend: "correct the URL parameter"})
 	} else {
@@ -237,22 +239,6 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	}
 	found, err := patient.Checkup(ctx)
 	return append(all, found...), err
-}
-
-// lockerOptions reads the parameters of u that must fit the store's limits.
-func lockerOptions(u *driver.URL) []lock.SetupOption {
-	var opts []lock.SetupOption
-	for name, option := range map[string]func(time.Duration) lock.Option{
-		"ttl": lock.TTL, "grace": lock.Grace, "min_hold": lock.MinHold, "max_hold": lock.MaxHold,
-	} {
-		if d := u.Duration(name, 0); d > 0 {
-			opts = append(opts, option(d))
-		}
-	}
-	if base := u.Int64("token_base", 0, 0, math.MaxInt64); base > 0 {
-		opts = append(opts, lock.TokenBase(lock.Token(base)))
-	}
-	return opts
 }
 
 func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSON bool) error {

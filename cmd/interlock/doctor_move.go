@@ -19,6 +19,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/engine/settings"
 	"github.com/interlock-go/lock/internal/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
@@ -125,9 +126,10 @@ func compareStores(e, other *examined) (all []moveFinding) {
 	if len(all) == 0 {
 		all = append(all, moveNote(e.label()+" lacks nothing that the other store has", ""))
 	}
-	for _, name := range append([]string{"ttl", "owner"}, holdParams...) {
-		if other.parsed().Has(name) && !e.parsed().Has(name) {
-			all = append(all, moveNote(name+" is set only in the "+other.role+" URL", "copy it to the "+e.role+" URL if that is the new store"))
+	for _, p := range settings.Params {
+		onlyInOther := other.parsed().Has(p.Name) && !e.parsed().Has(p.Name)
+		if onlyInOther && !p.PerStore {
+			all = append(all, moveNote(p.Name+" is set only in the "+other.role+" URL", "copy it to the "+e.role+" URL if that is the new store"))
 		}
 	}
 	return all

@@ -17,6 +17,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/engine/optional"
+	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
 var errNoStore = errors.New("missing store URL")
@@ -53,15 +54,30 @@ func openStore(ctx context.Context, url string, opts ...lock.SetupOption) (lock.
 	return stores{url: url}.connect(ctx, opts...)
 }
 
-// holdParams are the URL parameters that change how long a lock lasts. bench and torture
+// holdParams returns the URL parameters that change how long a lock lasts. bench and torture
 // decide that themselves.
-var holdParams = []string{"grace", "max_hold", "min_hold", "renew"}
+func holdParams() (names []string) {
+	for _, p := range settings.Params {
+		if p.ChangesHold {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
 
-// withoutParams validates the Locker's parameters in url, and removes the named ones.
-func withoutParams(url string, names ...string) (string, error) {
+// validateParams returns the error of lock.Open for a mistake in the Locker's parameters in url.
+func validateParams(url string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // Open parses, but does not dial
 	if _, err := lock.Open(ctx, url); errors.Is(err, lock.ErrInvalid) {
+		return err
+	}
+	return nil
+}
+
+// withoutParams validates the Locker's parameters in url, and removes the named ones.
+func withoutParams(url string, names ...string) (string, error) {
+	if err := validateParams(url); err != nil {
 		return "", err
 	}
 	base, query, _ := strings.Cut(driver.TrimURL(url), "?")

@@ -62,7 +62,7 @@ func newTorture(code *int) *cobra.Command {
 					return nil
 				}
 			}
-			if o.URL, err = withoutParams(s.url, holdParams...); err != nil {
+			if o.URL, err = withoutParams(s.url, holdParams()...); err != nil {
 				return err
 			}
 			stores{url: o.URL}.warnOfMemory(report.Text())

@@ -24,16 +24,6 @@ var URLNames = [2]string{"first URL", "second URL"}
 // ErrSameStore is for a move whose two URLs lead to one store.
 var ErrSameStore = fmt.Errorf("%w: both URLs name the same store: a move needs another server, database, table or prefix", driver.ErrInvalid)
 
-// lockParams has the parameters of a URL that apply to the pair of stores, and their settings.
-var lockParams = map[string]func(*settings.Lock) any{
-	"ttl":      func(side *settings.Lock) any { return side.TTL },
-	"grace":    func(side *settings.Lock) any { return side.Grace },
-	"min_hold": func(side *settings.Lock) any { return side.MinHold },
-	"max_hold": func(side *settings.Lock) any { return side.MaxHold },
-	"owner":    func(side *settings.Lock) any { return side.Owner },
-	"renew":    func(side *settings.Lock) any { return side.NoRenew },
-}
-
 // CheckURLs refuses URLs and options that contradict each other. It returns the TTL that they
 // set, or 0, and how far the second store's token base is above the first's.
 func CheckURLs[O settings.SetupOption](first, second *URL, opts []O) (ttl time.Duration, lead int64, err error) {
@@ -41,9 +31,10 @@ func CheckURLs[O settings.SetupOption](first, second *URL, opts []O) (ttl time.D
 		return 0, 0, ErrSameStore
 	}
 	var unequal []string
-	for name, value := range lockParams {
-		if first.Parsed.Has(name) && second.Parsed.Has(name) && value(&first.Settings.Lock) != value(&second.Settings.Lock) {
-			unequal = append(unequal, name)
+	for _, p := range settings.Params {
+		mustAgree := !p.PerStore && first.Parsed.Has(p.Name) && second.Parsed.Has(p.Name)
+		if mustAgree && p.Value(&first.Settings.Lock) != p.Value(&second.Settings.Lock) {
+			unequal = append(unequal, p.Name)
 		}
 	}
 	if len(unequal) > 0 {
@@ -70,7 +61,7 @@ func storePart(url string) string {
 	address, query, _ := strings.Cut(driver.TrimURL(url), "?")
 	params := slices.DeleteFunc(strings.Split(query, "&"), func(param string) bool {
 		name, _, _ := strings.Cut(param, "=")
-		return name == "" || name == "token_base" || lockParams[name] != nil
+		return name == "" || slices.Contains(settings.ParamNames(), name)
 	})
 	slices.Sort(params)
 	return address + "?" + strings.Join(params, "&")

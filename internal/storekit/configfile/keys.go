@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
 // member is a key of a mapping, with its value.
@@ -67,7 +69,7 @@ func (m member) describe() string {
 }
 
 // urlParts are the parts of a URL that are most often written beside it.
-var urlParts = strings.Fields("ttl grace max_hold min_hold owner token_base renew prefix max_ttl user username password host port db")
+var urlParts = append(settings.ParamNames(), "prefix", "max_ttl", "user", "username", "password", "host", "port", "db")
 
 // unknown returns the error for a key that is none of known.
 func (m member) unknown(known ...string) error {

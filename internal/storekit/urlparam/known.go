@@ -2,16 +2,21 @@ package urlparam
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
+
+	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
 // IsKnown reports whether name is a parameter of some store's URL, or a usual one of its clients.
-func IsKnown(name string) bool { return knownNames().MatchString(name) }
+func IsKnown(name string) bool {
+	return slices.Contains(settings.ParamNames(), name) || knownNames().MatchString(name)
+}
 
 var knownNames = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
-		ttl grace max_hold min_hold owner token_base renew prefix ca cert key
+		prefix ca cert key
 		acl tick leading_slash table context kubeconfig server
 		addr client_name cluster db eviction fencing master_name max_retries max_ttl protocol quarantine
 		raw_keys replicas sentinel\w* skip_verify user username password
