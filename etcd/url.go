@@ -64,7 +64,7 @@ func readAutoSync(u *driver.URL) []checkup.Finding {
 		What: name + " in the URL is ignored",
 		Why:  "locks are lost once all the URL's members are replaced by ones at other addresses",
 		Mend: "remove it, and list host names that will lead to the new members too",
-		Note: true, Warn: true,
+		Note: true,
 	}}
 }
 

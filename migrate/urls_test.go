@@ -54,7 +54,8 @@ func init() {
 }
 
 func (s *server) Traits() driver.Traits { return s.traits }
-func (s *server) Warnings() []string    { return []string{"risky setting"} }
+func (s *server) Warnings() []string    { return []string{"note: risky setting"} } // the text does not lower the level
+func (s *server) Notes() []string       { return []string{"unusual setting"} }
 
 func (s *server) Close() error {
 	s.clients.Add(-1)
@@ -272,6 +273,16 @@ func TestSecondURL_OneStoreIsDownAndOneRefuses_IsNoOutage(t *testing.T) {
 		wantError(t, err, lock.ErrRefused, "second URL")
 		if errors.Is(err, lock.ErrUnavailable) {
 			t.Errorf("%v would be retried", err)
+		}
+	})
+}
+
+func TestSecondURL_WarningsAndNotes_KeepTheirLevels(t *testing.T) {
+	inEachOrder(t, func(t *testing.T, _, _ *server) {
+		var log logBuffer
+		expect.OK(t, openURLs(t, oldURL, newURL, log.option()).Close())
+		for _, text := range []string{"level=WARN", "risky setting", "level=INFO", "unusual setting"} {
+			log.want(t, 2, text)
 		}
 	})
 }

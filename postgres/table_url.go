@@ -29,6 +29,7 @@ type tableURL struct {
 	config   *pgxpool.Config
 	role     string
 	findings []checkup.Finding
+	notes    []checkup.Finding
 }
 
 func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
@@ -43,7 +44,7 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	login := &config.ConnConfig.Config
 	t := &tableURL{options: o, config: config, role: settings.Role(), findings: settings.Findings(login)}
 	if o.Table == "" && o.Prefix == "" && settings.NamesSchema(login) {
-		t.findings = append(t.findings, ignoredSchema)
+		t.notes = append(t.notes, ignoredSchema)
 	}
 	s, err := t.open(ctx)
 	if cause := settings.PassfileError(login); cause != nil && isLoginFailure(err) {
@@ -58,7 +59,9 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 func (t *tableURL) open(ctx context.Context) (driver.Store, error) {
 	open := func(config *pgxpool.Config, mustExist bool) (driver.Store, error) {
 		source := tableSource(ctx, config)
-		source.URLFindings, source.MustExist = t.findings, mustExist
+		source.URLFindings = t.findings
+		source.URLNotes = t.notes
+		source.MustExist = mustExist
 		return leasetable.Open(ctx, source, leasetable.Postgres, t.options)
 	}
 	s, err := open(t.config, t.role != "")
@@ -69,7 +72,7 @@ func (t *tableURL) open(ctx context.Context) (driver.Store, error) {
 	if roleErr == nil || errors.Is(roleErr, lock.ErrUnavailable) {
 		return s, roleErr
 	}
-	t.findings = append(t.findings, checkup.Finding{
+	t.notes = append(t.notes, checkup.Finding{
 		What: "a new lock table belongs to the login, because the URL's role cannot create it (" + roleErr.Error() + ")",
 		Why:  "the role's other logins are refused", Mend: "have an administrator give it to the role with ALTER TABLE … OWNER TO",
 	})

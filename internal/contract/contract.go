@@ -70,6 +70,12 @@ type LabelReporter interface {
 	IsLabelMissing(c *driver.Claim) bool
 }
 
+// Noter is [driver.Warner] for settings that are probably harmless.
+type Noter interface {
+	// Notes returns a sentence for each such setting. lock.New logs them at level Info.
+	Notes() []string
+}
+
 // Patient is a store whose servers "interlock doctor" can check. Use it as checkup.Patient: the
 // type of a finding is part of package mysql's API, so it cannot move here.
 type Patient[Finding any] interface {

@@ -21,9 +21,6 @@ type Finding struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Note marks what may well be harmless. It does not affect doctor's exit code.
 	Note bool `json:"note,omitempty"`
-	// Warn has a Note logged as a warning. It is for a likely mistake in a released URL, for which
-	// doctor must keep its exit code.
-	Warn bool `json:"-"`
 }
 
 // Unchecked reports a check that a missing permission or a server setting prevented. mend
@@ -45,9 +42,6 @@ func Warnings(findings []Finding) []string {
 		if f.Note {
 			f.What += ", so " + f.Why
 		}
-		if f.Note && !f.Warn {
-			f.What = noteLabel + f.What
-		}
 		all = append(all, f.What+": "+f.Mend)
 	}
 	return all
@@ -55,8 +49,18 @@ func Warnings(findings []Finding) []string {
 
 const noteLabel = "note: "
 
-// IsNote reports whether one of Warnings is only a note. Its store's name may stand before it.
-func IsNote(warning string) bool { return strings.Contains(": "+warning, ": "+noteLabel) }
+// Notes words findings for a [contract.Noter].
+func Notes(findings []Finding) []string {
+	all := Warnings(findings)
+	for i, text := range all {
+		all[i] = noteLabel + text
+	}
+	return all
+}
+
+// IsNote reports whether a message at level Info is one of Notes, perhaps after its store's name.
+// The command prints no other message of that level.
+func IsNote(message string) bool { return strings.Contains(": "+message, ": "+noteLabel) }
 
 // ErrReplica is in the error of an Open that has reached a replica. An open store treats that as an
 // outage, but doctor reports it as a finding.

@@ -83,7 +83,7 @@ func findShellVariables(where, value string) []Finding {
 		What: where + " has an unreplaced $NAME (a config file replaces only ${NAME})",
 		Why:  "a program whose shell replaces it can hold the same lock at the same time",
 		Mend: KeepLocks(`write its "$" as "%24"`),
-		Note: true, Warn: true,
+		Note: true,
 	}}
 }
 

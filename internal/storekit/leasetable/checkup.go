@@ -6,18 +6,25 @@ import (
 	"slices"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
-var _ checkup.Patient = (*Store)(nil)
+var (
+	_ checkup.Patient = (*Store)(nil)
+	_ contract.Noter  = (*Store)(nil)
+)
 
 // Warnings implements [driver.Warner].
 func (s *Store) Warnings() []string { return checkup.Warnings(s.table.pool.URLFindings) }
 
+// Notes implements [contract.Noter].
+func (s *Store) Notes() []string { return checkup.Notes(s.table.pool.URLNotes) }
+
 // Checkup checks the server and the table for "interlock doctor". It changes nothing.
 func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	t := s.table
-	all := slices.Clone(t.pool.URLFindings)
+	all := slices.Concat(t.pool.URLFindings, t.pool.URLNotes)
 	switch {
 	case t.readOnly:
 		all = append(all, checkup.Finding{Grave: true, What: "the server is read-only or a replica", Why: "locks cannot be acquired", Mend: "point the URL at the primary"})
