@@ -1,5 +1,4 @@
-# Every linter is on. One that is off has its reason beside it, and so has each
-# exception.
+# golangci-lint runs all its linters except those under "disable".
 version: "2"
 
 run:
@@ -8,51 +7,52 @@ run:
 linters:
   default: all
   disable:
-    # Layout and words that gofmt leaves to people, and that differ here on purpose.
-    - wsl              # blank lines at places that a rule chooses
-    - wsl_v5           # the same
-    - nlreturn         # the same
-    - lll              # a long line that reads well stays; gofmt does not break lines either
-    - funcorder        # methods stand in the order of their story, not by export
-    - embeddedstructfieldcheck # the same, for fields
-    - varnamelen       # a short name in a short scope is Go's way
-    - nonamedreturns   # a deferred function needs the name, and it documents
-    - predeclared      # the plainest word may be a builtin's that nobody needs there
-    - inamedparam      # a type can say all
-    - noinlineerr      # if err := …; err != nil is the usual form
-    - tagalign         # columns in struct tags
-    # Counting in place of reading. Files have one subject and at most 450 lines.
-    - cyclop           # branches
-    - gocognit         # the same
-    - gocyclo          # the same
-    - funlen           # lines
-    - maintidx         # a formula of both
-    - nestif           # depth
-    - mnd              # a number whose meaning its line tells needs no name
-    - goconst          # two equal strings may mean two things
-    - gomodguard       # its successor gomodguard_v2 is on
-    - tagliatelle      # snake_case in what the examples print
-    # Rules against what this project does with a reason.
-    - exhaustruct      # zero values mean something, and options rest on it
-    - exhaustruct_v5   # the same
-    - protogetter      # etcd's messages are plain structs, and its own client reads them so
-    - err113           # errors are sentinels with details that no caller compares
-    - wrapcheck        # the engine wraps once, with verb and name; a backend must not
-    - contextcheck     # clean-up runs on when the caller's context has ended
-    - containedctx     # a handle has a context by design, and a check's T
-    - gochecknoglobals # sentinel errors, tables and the registry of schemes are globals
-    - gochecknoinits   # backends register their URL schemes in init, as database/sql's do
-    - ireturn          # Open, New and NewBackend return the contract's interfaces
-    - recvcheck        # Token and URL are values that also decode into themselves
-    - paralleltest     # many tests measure time, and two processors are few
-    - tparallel        # the same
-    - testpackage      # the engine's tests look inside
-    - thelper          # a table's function is no helper: its failures are told by its own lines
-    - prealloc         # a handful of elements
-    - forcetypeassert  # a panic is the right end where only a fault of ours has another type
-    - exhaustive       # a switch names the cases that differ
-    - noctx            # a guard, a proxy and a server outlive the call that made them
-    - goprintffuncname # Mistake and note read as words
+    # Layout and naming rules beyond gofmt are left to review.
+    - embeddedstructfieldcheck
+    - funcorder
+    - goprintffuncname
+    - inamedparam
+    - lll
+    - nlreturn
+    - noinlineerr
+    - nonamedreturns
+    - predeclared
+    - tagalign
+    - tagliatelle
+    - varnamelen
+    - wsl
+    - wsl_v5
+    # So are function size, complexity and the naming of constants. Keep files within 450 lines.
+    - cyclop
+    - funlen
+    - gocognit
+    - goconst
+    - gocyclo
+    - maintidx
+    - mnd
+    - nestif
+    # Deprecated: gomodguard_v2 replaces it.
+    - gomodguard
+    # These forbid what the design needs.
+    - containedctx     # a Handle and a session store a Context for their lifetime
+    - contextcheck     # cleanup must continue after the caller's Context is canceled
+    - err113           # an error that no caller matches needs no sentinel
+    - exhaustive       # a switch lists only the cases that need handling
+    - exhaustruct      # omitted fields select the defaults
+    - exhaustruct_v5   # as exhaustruct
+    - forcetypeassert  # a store asserts the type of its own Claim.Data
+    - gochecknoglobals # lookup tables and the registry of URL schemes are globals
+    - gochecknoinits   # stores register their URL schemes in init, like database/sql drivers
+    - ireturn          # Open, New and NewBackend return interfaces
+    - noctx            # child processes and listeners outlive the call that starts them
+    - paralleltest     # tests that measure time must not compete for processors
+    - prealloc         # most slices are short, and the benchmarks count allocations
+    - protogetter      # we read the fields of etcd's messages directly, as its client does
+    - recvcheck        # Token and URL are values, but decoding needs a pointer receiver
+    - testpackage      # tests of safety rules need unexported state
+    - thelper          # a function in a test table must report its own line numbers
+    - tparallel        # as paralleltest
+    - wrapcheck        # only the engine adds the operation and the lock's name to an error
 
   settings:
     depguard:
@@ -68,7 +68,7 @@ linters:
             - {pkg: testing, desc: conformance works with any T}
     errcheck:
       exclude-functions:
-        # Nothing can be done, and the line before has the error that counts.
+        # The caller cannot act on these errors.
         - fmt.Fprint
         - fmt.Fprintln
         - fmt.Fprintf
@@ -81,25 +81,25 @@ linters:
         - (*net.conn).Close
         - (*net.TCPConn).SetLinger
         - (github.com/interlock-go/lock.Locker).Close
-        # Called for what they do; the state that they tell is looked at elsewhere.
+        # These are also called only for their side effect, such as marking an expired lock as lost.
         - (*github.com/interlock-go/lock.Handle).Err
         - (*github.com/interlock-go/lock.Handle).errAt
         - (*github.com/interlock-go/lock.Handle).lose
         - (*github.com/interlock-go/lock/conformance.T).lossOf
         - (context.Context).Err
     dupword:
-      ignore: [end, END, all, "place,", "rank,", Purpose, Fencing, Ends] # Lua's and SQL's, and fields named like their types
+      ignore: [end, END, all, "place,", "rank,", Purpose, Fencing, Ends] # repeated words in Lua and SQL, and fields named like their types
     errorlint:
-      errorf: false # %v where a message tells of an error that callers must not match
+      errorf: false # %v quotes an error that callers must not match
     gomoddirectives:
-      replace-local: true # nested modules use the tree that they stand in
+      replace-local: true # nested modules use the root module of this checkout
     gosec:
       excludes:
-        - G104 # errcheck's subject
-        - G204 # running a command that a variable names is what "run" and the tests do
-        - G304 # so is opening a file that a URL names
-        - G404 # jitter and ports, never a secret: identities come from crypto/rand
-        - G115 # system calls have their own widths; what users give is checked where it comes in
+        - G104 # errcheck reports unchecked errors
+        - G204 # "interlock run" and the tests execute given commands
+        - G304 # URLs name files to open
+        - G404 # math/rand is for jitter and ports; IDs come from crypto/rand
+        - G115 # system calls need integer conversions, and user input is range-checked when parsed
     staticcheck:
       checks:
         - all
@@ -108,40 +108,40 @@ linters:
         - -ST1005 # the suite's findings are sentences that begin with a method's name
 
     usetesting:
-      os-mkdir-temp: false # a folder that other users can enter, or on a certain disk
+      os-mkdir-temp: false # t.TempDir is closed to other users, and cannot choose the disk
 
   exclusions:
     generated: lax
     rules:
-      - linters: [revive] # a function's type has parameters that one of its kind does not need
+      - linters: [revive] # callbacks and interface methods have fixed signatures
         text: unused-parameter
       - linters: [revive] # see predeclared
         text: redefines-builtin-id
-      - linters: [revive] # if err … else … keeps the name where it is needed
+      - linters: [revive] # an else branch keeps a variable's scope small
         text: indent-error-flow
       - path: _test\.go
         linters:
-          - errcheck   # a test that goes wrong elsewhere says so itself
-          - errchkjson # the same
+          - errcheck   # a failed set-up call fails a later assertion
+          - errchkjson # as errcheck
           - gosec      # passwords and files of tests
           - musttag    # structs that a test sends to its own child
-          - unparam    # helpers take what the next test will need
-          - dupl       # tests of two kinds may be alike
-          - perfsprint # speed that nobody needs
+          - unparam    # a helper may get the same argument from all tests
+          - dupl       # tests may have the same structure
+          - perfsprint # formatting speed does not matter in tests
           - forbidigo  # tests and examples print
           - gocritic   # an Example ends with log.Fatal
       - path: ^(examples/|cmd/)|^main\.go
         linters: [forbidigo] # programs print
-      - path: ^(cmd/interlock|internal/harness/torture)/ # the other end of the pipe may be dead, and that shows when it closes
+      - path: ^(cmd/interlock|internal/harness/torture)/ # a failed write to a dead process is detected when its pipe closes
         linters: [errchkjson]
-      - path: ^examples/ # the same, of a worker
+      - path: ^examples/ # likewise for their worker processes
         linters: [errchkjson, errcheck]
       - path: ^(test|internal/testrig|internal/harness/(child|testserver|nameserver|ports))/ # tests' own tools
         linters: [errcheck, errname, gosec, nilnil, gocritic]
-      - path: ^lock\.go$ # package driver documents what is passed on
+      - path: ^lock\.go$ # package driver documents the aliased types
         linters: [revive]
         text: comment on exported type
-      - path: ^all/ # links the stores for its importers
+      - path: ^all/ # it consists of blank imports
         linters: [revive]
       - path: conformance/child|^internal/harness/torture/
         linters: [musttag] # the same program reads what it wrote
