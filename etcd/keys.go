@@ -13,9 +13,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
-// The keys of a lock, as docs/internals/format.md has them:
+// The keys of a lock, as docs/internals/format.md specifies them:
 //
-//	prefix/name~id          a claim in the name's queue; the first one has the lock
+//	prefix/name~id          a claim in the name's queue; the first one holds the lock
 //	prefix/~lease           the lease's epoch key: once it has changed, older requests must create nothing
 //	prefix/~success/name    the record of a job's last success
 //	prefix/~cluster         the cluster's marker: see package transport
@@ -42,7 +42,8 @@ func hex(l clientv3.LeaseID) string { return strconv.FormatInt(int64(l), 16) }
 // same range.
 func isClaim(kv *mvccpb.KeyValue) bool {
 	id := keyID(kv)
-	return kv.Lease != 0 && len(id) == idLen && strings.Trim(id, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz") == ""
+	validID := len(id) == idLen && strings.Trim(id, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz") == ""
+	return kv.Lease != 0 && validID
 }
 
 const idLen = 26
@@ -55,19 +56,19 @@ const idLen = 26
 type record struct {
 	ttl     time.Duration
 	others  int              // see driver.Claim
-	mark    string           // of its slot
+	mark    string           // the slot number: see slot.Mark
 	lease   clientv3.LeaseID // the key is attached to it while it holds the lock; 0 in format 1
-	id      string           // the claim's, if the key has that of an earlier claim: see keyCache
+	id      string           // the claim's ID, if the key contains an earlier claim's: see keyCache
 	until   time.Time        // the end of MinHold, after a release
 	term    uint64           // the raft term at that release
 	revoked bool             // by Break
 	owner   string
 
-	detached  bool   // the lease is its own: see detach.go
+	detached  bool   // the key does not share its lease: see detach.go
 	grantTerm uint64 // the last raft term seen before that lease was granted
 
-	released bool // only MinHold keeps it; not stored
-	waits    bool // it has not taken the lock, even if it is first; not stored
+	released bool // the key remains only for MinHold; not stored
+	waits    bool // the claim has not taken the lock, even if it is first; not stored
 }
 
 // detachedMark is in the place of others, where every release reads it as 0. 51a609d would
@@ -114,10 +115,15 @@ func parseRecord(kv *mvccpb.KeyValue) record {
 	lease, err := strconv.ParseInt(state, 16, 64)
 	// An owner in format 1 can look like a lease. But the IDs of that format have no 0, with
 	// which a ULID begins, and its keys are written only once.
-	if !ok || err != nil || lease != kv.Lease && kv.Version == 1 && !strings.HasPrefix(keyID(kv), "0") {
+	namesLease := ok && err == nil
+	ownerInFormat1 := lease != kv.Lease && kv.Version == 1 && !strings.HasPrefix(keyID(kv), "0")
+	if !namesLease || ownerInFormat1 {
 		return r
 	}
-	r.lease, r.id, r.revoked, r.owner = clientv3.LeaseID(lease), id, revoked, owner
+	r.lease = clientv3.LeaseID(lease)
+	r.id = id
+	r.revoked = revoked
+	r.owner = owner
 	r.released = lease != kv.Lease && kv.Version > 1 // a waiter's key was written only once
 	r.waits = lease != kv.Lease && !r.released
 	until, term, _ := strings.Cut(end, ":")
@@ -134,7 +140,7 @@ func keyID(kv *mvccpb.KeyValue) string {
 	return id
 }
 
-// othersOf returns from a claim's value how many may have the lock beside it.
+// othersOf returns from a claim's value how many other claims may hold the lock beside it.
 func othersOf(value []byte) int {
 	first, _, _ := strings.Cut(string(value), " ")
 	_, others, _ := strings.Cut(first, "+")

@@ -131,6 +131,8 @@ func (st *store) Traits() driver.Traits {
 		TTLStep: time.Second,
 		Batch:   maxBatch,
 		Calls:   1, // requests that come meanwhile wait for the servers' disks anyway
+
+		SameName: false, // exclusion depends on this: see txn
 	}
 }
 

@@ -27,8 +27,9 @@ type result struct {
 	copies int    // how many copies of the request were sent
 }
 
-// txn carries out parts as one transaction, which checks all conditions before it changes
-// anything.
+// txn executes parts as one transaction. etcd evaluates all conditions before the first write, so two
+// parts must never take the same name: both would find its queue empty. The engine guarantees that
+// because Traits.SameName is unset.
 func (st *store) txn(ctx context.Context, sent *transport.Request, parts ...part) (result, error) {
 	res, err := st.client.Commit(ctx, sent, combine(parts))
 	if err != nil {
@@ -49,13 +50,15 @@ func (st *store) txn(ctx context.Context, sent *transport.Request, parts ...part
 	return r, nil
 }
 
+// combine nests parts in one transaction, in which each part keeps its own conditions.
 func combine(parts []part) transport.Txn {
 	if len(parts) == 1 {
 		return parts[0]
 	}
 	ops := make([]clientv3.Op, len(parts))
 	for i, p := range parts {
-		if len(p.If) == 0 && len(p.Then) == 1 {
+		singleOperation := len(p.If) == 0 && len(p.Then) == 1
+		if singleOperation {
 			ops[i] = p.Then[0] // costs the server less
 		} else {
 			ops[i] = clientv3.OpTxn(p.If, p.Then, p.Else)
@@ -69,8 +72,8 @@ func ifUnchanged(kv *mvccpb.KeyValue, op clientv3.Op) part {
 	return part{If: []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision)}, Then: []clientv3.Op{op}}
 }
 
-// exchange carries out all the claims in one transaction. It returns those that need
-// another one at once.
+// exchange sends the Takes and Frees of all claims in one transaction, and sets their answers. It
+// returns the claims that need a further transaction at once.
 func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []*driver.Claim) {
 	st.fenceInFlight(ctx, claims)
 	sent := new(transport.Request)
@@ -83,15 +86,16 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 		}
 	}
 	res, err := st.txn(ctx, sent, parts...)
-	if err != nil || res.copies > 1 {
+	mayArriveLate := err != nil || res.copies > 1
+	if mayArriveLate { // a late copy must not affect a later claim that uses the same key
 		for _, c := range claims {
 			c.Data.(*claimState).reuse = keySingleUse
 		}
 	}
-	gone := errors.Is(err, rpctypes.ErrLeaseNotFound)
+	leaseNotFound := errors.Is(err, rpctypes.ErrLeaseNotFound)
 	if transport.IsRefused(err) { // nothing was done, perhaps because of a single claim or lease
 		cause := func(c *driver.Claim) any { return c }
-		if gone {
+		if leaseNotFound {
 			cause = neededLeases
 		}
 		if slices.ContainsFunc(claims, func(c *driver.Claim) bool { return cause(c) != cause(claims[0]) }) {
@@ -101,7 +105,7 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 	for i, c := range claims {
 		cs := c.Data.(*claimState)
 		switch {
-		case gone:
+		case leaseNotFound:
 			cs.leaseNotFound()
 			again = append(again, c)
 		case err != nil:
@@ -124,14 +128,15 @@ func neededLeases(c *driver.Claim) any {
 	return [2]*lease{cs.lock, cs.wait}
 }
 
-// exchangeSeparately carries out claims that were refused together, in a transaction for each cause that
-// they may have.
+// exchangeSeparately retries a batch that was refused with the error why. Claims for which cause
+// returns the same value share a transaction, so that one bad claim or lease fails no other.
 func (st *store) exchangeSeparately(ctx context.Context, claims []*driver.Claim, cause func(*driver.Claim) any, why error) (again []*driver.Claim) {
 	var mu sync.Mutex
 	sessionpool.Each(claims, cause, func(_ any, claims []*driver.Claim) {
 		more := st.exchange(ctx, claims)
 		for _, c := range claims {
-			if c.Op == driver.Free && c.State != driver.Unknown && errors.Is(why, rpctypes.ErrNoSpace) {
+			freed := c.Op == driver.Free && c.State != driver.Unknown
+			if freed && errors.Is(why, rpctypes.ErrNoSpace) {
 				c.Err = nil // the first request may have freed it: see handleError
 			}
 		}
