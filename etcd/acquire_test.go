@@ -109,3 +109,16 @@ func TestHandleAcquire_Phases(t *testing.T) {
 		}
 	}
 }
+
+func TestTake_AfterWaiting_TokenIsTheCreateRevision(t *testing.T) {
+	t.Parallel()
+	admin := clientOf(t, own(t).Addrs())
+	holder := acquire(t, lockerOn(t, admin), "n")
+	waiter := acquireInBackground(t, lockerOn(t, admin), "n")
+	within(t, 20*time.Second, "the waiter's key", func() bool { return len(keysUnder(t, admin, "interlock/n~")) == 2 })
+	must(t, holder.Release(t.Context()))
+	token, _ := next(t, "the waiter", waiter).Token()
+	if kv := firstKey(t, admin, "n"); int64(token) != kv.CreateRevision {
+		t.Errorf("token %d, want %d", token, kv.CreateRevision)
+	}
+}

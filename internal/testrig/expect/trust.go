@@ -19,12 +19,19 @@ func TrustCountsFromSending(t testing.TB, c *Claim, delayReplies func(time.Durat
 	time.Sleep(delay) // replies that were under way have arrived
 	check := func(what string, op driver.Op) {
 		t.Helper()
-		OK(t, c.ask(Context(t), op))
-		if age := driver.Now().Sub(cmp.Or(c.From, c.Sent)); age < delay {
+		from := c.TrustedFrom(t, op)
+		if age := driver.Now().Sub(from); age < delay {
 			t.Errorf("%s counts from %v ago, but its reply took %v", what, age, delay)
 		}
 	}
 	check("the grant", driver.Take)
 	check("the renewal", driver.Renew)
 	OK(t, c.Free(Context(t)))
+}
+
+// TrustedFrom takes or renews the lock, and returns the time from which the engine would count its TTL.
+func (c *Claim) TrustedFrom(t testing.TB, op driver.Op) driver.Instant {
+	t.Helper()
+	OK(t, c.ask(Context(t), op))
+	return cmp.Or(c.From, c.Sent)
 }
