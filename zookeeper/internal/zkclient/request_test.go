@@ -98,3 +98,22 @@ func TestWatch_ConnectionBreaks_FiresWithoutDeletion(t *testing.T) {
 		t.Error("it reports a deletion")
 	}
 }
+
+func TestConfirmedAt_RefusedWrite_DoesNotAdvance(t *testing.T) {
+	t.Parallel()
+	const noNode = -101
+	s := sessionOn(t, fakeServer(t, func(xid, op int32) wire.Packet {
+		if op == wire.OpDelete {
+			return wire.Packet{}.Int(xid).Long(1).Int(noNode)
+		}
+		return succeed(xid, op)
+	}))
+	must(t, s.Sync(t.Context(), "/"))
+	time.Sleep(2 * tick) // until a write would prove it
+	if err := s.Delete(t.Context(), "/a", 0); err == nil || !Answered(err) {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	if s.ConfirmedAt() != s.createdAt {
+		t.Error("a refused write has proven the session")
+	}
+}
