@@ -3,7 +3,7 @@
 .DEFAULT_GOAL := help
 .PHONY: quick test gate full help demo compare long extra oldest record acceptance operations compat lint bench soak containers release
 
-quick: ## after each edit: the fast tests that need no server
+quick: ## after each edit: fast tests without servers, of the core and of the folders that you edited
 	scripts/stages quick
 
 test: ## the library's fast tests, and Redis, Redlock, etcd, ZooKeeper and Postgres, installed or in Docker

@@ -25,6 +25,9 @@ const (
 	// suites have scripts of their own.
 	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
 	notQuick = suites + programs + "test/fence test/identity test/sqltable examples/... "
+	// slowForQuick take seconds each to link and run after an edit of the root package.
+	slowForQuick = "conformance etcd/... evaluate fence/etcdfence fence/pgxfence fence/redisfence file leader mysql " +
+		"internal/storekit/slot postgres/... redis redlock test/sim zookeeper/... "
 )
 
 // Names of tests.
@@ -81,14 +84,14 @@ func suite(name, run, skip string) step {
 var jobStarts = []string{"long-stores", "extra", "moves", "operations-tables", "record", "compat"}
 
 var plan = []stage{
-	{"quick-library", fullTier("quick", "test"), []step{{in: "...", except: notQuick + largeImports, skip: suffixed, mode: short}}},
+	{"quick", fullTier(), []step{{in: "...", except: notQuick, ifEdited: largeImports + slowForQuick, skip: suffixed, mode: short}}},
+	{"quick-library", testTier, []step{{in: "...", except: notQuick + largeImports, skip: suffixed, mode: short}}},
 	{"main-stores", testTier, []step{
 		{in: mainStores, run: "^TestConformance$", mode: quickBuild},
 		{in: "fence/... storetest", skip: suffixed, mode: quickBuild},
 	}},
 
-	{"quick-modules", fullTier("quick"), []step{{in: largeImports, except: notQuick, skip: suffixed, mode: short}}}, // library has them whole
-	{"conformance", fullTier(), []step{{in: mainStores, run: "^TestConformance$"}}},                                 // again, with the race detector and a recent etcd
+	{"conformance", fullTier(), []step{{in: mainStores, run: "^TestConformance$"}}}, // again, with the race detector and a recent etcd
 	{"stores", gateTier, []step{{in: mainStores, skip: suffixed + "|^TestConformance$"}}},
 	{"token-checks", gateOnly, []step{{in: "redis redlock", run: "^TestConformance(Counter|WithTokens)" + long, subtests: fencingChecks}}},
 	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},

@@ -127,6 +127,21 @@ func TestNotRun_FindsPlantedTests(t *testing.T) {
 	}
 }
 
+func TestWithoutUnedited_KeepsTheFoldersAboveAnEdit(t *testing.T) {
+	clone := t.TempDir()
+	if err := os.CopyFS(clone, fstest.MapFS{"root.go": {}, "edited/internal/new file.go": {}}); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.CommandContext(t.Context(), "git", "init", clone).CombinedOutput(); err != nil {
+		t.Skipf("needs git: %v: %s", err, out)
+	}
+	tests := []test{{file: "always/a_test.go"}, {file: "edited/a_test.go"}, {file: "unedited/a_test.go"}}
+	got := packagesOf(withoutUnedited(tests, "edited unedited", clone))
+	if want := []string{"./always", "./edited"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestChoose_WrongNameIsRefused(t *testing.T) {
 	for names, from := range map[string]string{"": "", "ful": "", "quick saok": "", "full": "saok", "test": "soak"} {
 		if _, err := choose(plan, strings.Fields(names), from); err == nil {

@@ -7,6 +7,7 @@ import (
 	"go/token"
 	"io"
 	"io/fs"
+	"os/exec"
 	"path"
 	"regexp"
 	"slices"
@@ -70,6 +71,25 @@ func (s *step) selects(tests []test, goos string) []test { //nolint:unparam // r
 			!run.MatchString(t.name) || s.skip != "" && skip.MatchString(t.name) ||
 			strings.HasPrefix(t.name, "Benchmark") && !s.benchmarks || !t.isBuilt(goos, s.tag)
 	})
+}
+
+// withoutUnedited removes the tests in those folders that have no uncommitted change in the clone. If
+// git cannot tell, it removes none.
+func withoutUnedited(tests []test, folders, clone string) []test {
+	status, err := exec.Command("git", "-C", clone, "status", "--porcelain", "-z", "--no-renames", "--untracked-files=all").Output()
+	if err != nil {
+		return tests
+	}
+	edited := make(map[string]bool)
+	for entry := range strings.SplitSeq(string(status), "\x00") {
+		if entry == "" {
+			continue
+		}
+		for dir := path.Dir(entry[len("XY "):]); dir != "."; dir = path.Dir(dir) {
+			edited[dir] = true
+		}
+	}
+	return slices.DeleteFunc(tests, func(t test) bool { return matchesDir(folders, t.dir()) && !edited[t.dir()] })
 }
 
 // matchesDir reports whether one of the words is dir, or a pattern such as "fence/..." that has it.

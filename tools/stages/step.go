@@ -47,6 +47,7 @@ const (
 // step is one call of go test, or of a script.
 type step struct {
 	in, except string // folders, or patterns such as "fence/..."
+	ifEdited   string // folders that run only while they have uncommitted changes
 	run, skip  string // regular expressions for the names of tests
 	subtests   string // the rest of go test's -run, if only a part of each test runs
 	tag        string
@@ -82,6 +83,9 @@ func (r *stepRunner) run(s *step, logFile string) error {
 		return execute(env, s.script...)
 	}
 	tests := s.selects(r.tests, runtime.GOOS)
+	if s.ifEdited != "" {
+		tests = withoutUnedited(tests, s.ifEdited, ".")
+	}
 	if len(tests) == 0 {
 		return fmt.Errorf("no test in %q matches %q", s.in, s.run)
 	}
