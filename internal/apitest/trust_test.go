@@ -212,3 +212,16 @@ func TestRenew_CallHangs_IsRepeatedAfterASixthOfTheTTL(t *testing.T) {
 		}
 	})
 }
+
+func TestRelease_OnTheCallersGoroutine_ContextEndsBeforeTheStoreIsAsked(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFake()
+		l, _ := on(t, prompt{f})
+		h := must(t, l)
+		ctx := h.Context()
+		var cause error
+		f.release = func(context.Context) error { cause = context.Cause(ctx); return nil }
+		wantErr(t, "Release", h.Release(t.Context()))
+		wantErr(t, "the Context during the request", cause, lock.ErrReleased)
+	})
+}
