@@ -18,8 +18,9 @@ import (
 // requestTimeout limits a request that the store makes by itself.
 const requestTimeout = 5 * time.Second
 
-// connect opens a session, which the server ends after a silence of ttl. It is also the
-// reconnect: a broken session is never resumed, and the pool calls connect for the next claim.
+// connect opens a session, which the server closes once it has been idle for ttl. It refuses a server
+// whose guarantees are weaker than those that Open reported, and ends the store's sessions on any
+// other server. A broken session is never resumed: the pool calls connect again for the next claim.
 func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, error) {
 	older := st.pool.all()
 	s, err := st.dialSession(ctx, ttl, "")
@@ -35,11 +36,14 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 			return nil, classifyConnectError(ctx, err)
 		}
 	}
-	if st.caps.idleTimeout && !s.caps.idleTimeout || s.caps.fencing < st.caps.fencing {
+	lostIdleTimeout := st.caps.idleTimeout && !s.caps.idleTimeout
+	weakerTokens := s.caps.fencing < st.caps.fencing
+	if lostIdleTimeout || weakerTokens {
 		_ = s.conn.Close()
 		return nil, fmt.Errorf("%w: the server's guarantees are weaker than at Open: check idle_session_timeout, fsync and access to the WAL functions", driver.ErrUnsupported)
 	}
-	if st.opened || warmup.TTL(ctx, minTTL, maxTTL) > 0 {
+	mayJoinPool := st.opened || warmup.TTL(ctx, minTTL, maxTTL) > 0
+	if mayJoinPool {
 		st.pool.measureRoom(ctx, s.pg, s.pooled)
 	}
 	hijacked, err := s.pg.Hijack() // session_reader.go says why
@@ -48,7 +52,8 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 		return nil, classifyError(err)
 	}
 	_ = s.conn.SetDeadline(time.Time{})
-	s.writer, s.out = hijacked.Conn, s.newExchange()
+	s.writer = hijacked.Conn
+	s.out = s.newExchange()
 	stopUnlessOn(s.server, older)
 	st.observeServer(s.server, s.timeline)
 	go s.readLoop(hijacked.Frontend)
@@ -56,10 +61,10 @@ func (st *store) connect(ctx context.Context, ttl time.Duration) (*session, erro
 	return s.session, nil
 }
 
-// dialSession returns a session with the first suitable server, or with the one at the address
-// only. Behind a pooler the session is not configured yet: if the pooler shares its server
+// dialSession returns a session with the first suitable server, or with the server at onlyAddr if that
+// is set. Behind a pooler the session is not configured yet: if the pooler shares its server
 // connections, other clients would inherit the settings.
-func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string) (*pendingSession, error) {
+func (st *store) dialSession(ctx context.Context, ttl time.Duration, onlyAddr string) (*pendingSession, error) {
 	mark := rand.Text()
 	s := &pendingSession{session: &session{
 		st: st, ttl: ttl, mark: mark, quota: initialQuota, prepared: make(map[string]bool), locks: make(map[int64]*claimState),
@@ -67,10 +72,12 @@ func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string
 	}}
 	var refused error
 	o := sessionOptions(ttl)
-	o.OnlyAddr = only
+	o.OnlyAddr = onlyAddr
 	o.Validate = func(ctx context.Context, c pgconnect.Candidate) error {
-		s.pg, s.addr = c.Conn, c.Addr
-		s.conn, s.writable = c.Socket, c.Writable
+		s.pg = c.Conn
+		s.addr = c.Addr
+		s.conn = c.Socket
+		s.writable = c.Writable
 		refused = s.handshake(ctx)
 		if refused == nil && !s.pooled {
 			refused = s.configure(ctx)
@@ -78,16 +85,17 @@ func (st *store) dialSession(ctx context.Context, ttl time.Duration, only string
 		return refused
 	}
 	_, err := st.connector.Connect(ctx, o)
-	switch {
-	case err == nil:
+	if err == nil {
 		return s, nil
-	case refused != nil && (errors.Is(err, driver.ErrUnsupported) || errors.Is(err, errReplica)):
+	}
+	unsuitable := errors.Is(err, driver.ErrUnsupported) || errors.Is(err, errReplica)
+	if refused != nil && unsuitable {
 		return nil, refused // without pgx's long prefix
 	}
 	return nil, err
 }
 
-// sessionOptions has TCP keep-alives that find a dead host within ttl.
+// sessionOptions returns connection options whose TCP keep-alives detect a dead host within ttl.
 func sessionOptions(ttl time.Duration) pgconnect.Options {
 	return pgconnect.Options{
 		ApplicationName: applicationName(ttl),
@@ -95,7 +103,7 @@ func sessionOptions(ttl time.Duration) pgconnect.Options {
 	}
 }
 
-// queryOptions is for a connection that holds no locks.
+// queryOptions returns the options for a connection that holds no locks.
 func queryOptions() pgconnect.Options { return sessionOptions(time.Minute) }
 
 // seconds rounds d up to whole seconds, the system's unit, and to at least one.
@@ -109,6 +117,6 @@ func (st *store) withConn(ctx context.Context, do func(*pgconn.PgConn) error) er
 	if err != nil {
 		return st.doubt(classifyConnectError(ctx, err))
 	}
-	defer c.Close(context.WithoutCancel(ctx)) //nolint:errcheck // it only asked
+	defer c.Close(context.WithoutCancel(ctx)) //nolint:errcheck // it holds no locks
 	return st.doubt(classifyError(do(c)))
 }

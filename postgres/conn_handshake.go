@@ -21,7 +21,7 @@ type capabilities struct {
 	verifyLSN   bool  // see emitVerifiedLSN
 }
 
-// pendingSession is a session while pgconn still has its connection.
+// pendingSession is a session while pgconn still owns its connection.
 type pendingSession struct {
 	*session
 	pg       *pgconn.PgConn
@@ -81,30 +81,36 @@ func (s *pendingSession) configure(ctx context.Context) error {
 	case row[0] == nil:
 		return errBalanced
 	}
+	return s.setTimeouts(ctx)
+}
+
+// setTimeouts makes the server close a silent session after its TTL and no earlier, whatever the
+// role's defaults are. It records whether the server accepts idle_session_timeout.
+func (s *pendingSession) setTimeouts(ctx context.Context) (err error) {
 	version, _, _ := strings.Cut(s.pg.ParameterStatus("server_version"), ".")
 	major, _ := strconv.Atoi(leadingDigits(version))
 	ms := strconv.FormatInt(s.ttl.Milliseconds(), 10)
 	set := "SET lock_timeout = 0; SET statement_timeout = 0; SET idle_in_transaction_session_timeout = " + ms
-	each := seconds(s.ttl / 3) // if the system lacks tcp_user_timeout, three of these must outlast trust
-	set += fmt.Sprintf("; SET tcp_keepalives_idle = %d; SET tcp_keepalives_interval = %d; SET tcp_keepalives_count = 3", min(each, time.Minute)/time.Second, each/time.Second)
+	interval := seconds(s.ttl / 3) // if the system lacks tcp_user_timeout, three of these must outlast trust
+	set += fmt.Sprintf("; SET tcp_keepalives_idle = %d; SET tcp_keepalives_interval = %d; SET tcp_keepalives_count = 3", min(interval, time.Minute)/time.Second, interval/time.Second)
 	if major >= 12 {
 		set += "; SET tcp_user_timeout = " + ms
-		set += "; SET plan_cache_mode = force_generic_plan" // otherwise it plans again for each waiter, which takes as long as the rest
+		set += "; SET plan_cache_mode = force_generic_plan" // planning for each waiter would double a statement's time
 	}
 	if major >= 17 {
-		set += "; SET transaction_timeout = 0" // it would end the session, and with it the wait after a holder's session broke
+		set += "; SET transaction_timeout = 0" // it would close the session of a waiter that sleeps for the lock delay
 	}
-	more := []string{""}
+	extras := []string{""} // the first that the server accepts is used
 	if major >= 14 {
 		// Not every system can check whether the client is gone, and not every pooler
 		// accepts these settings.
 		idle := "; SET " + idleTimeoutSetting + " = " + ms
-		more = []string{idle + "; SET client_connection_check_interval = 1000", idle, ""}
+		extras = []string{idle + "; SET client_connection_check_interval = 1000", idle, ""}
 	}
-	for _, m := range more {
+	for _, extra := range extras {
 		s.confirmed = driver.Now() // the timeout counts from here
-		_, err = pgconnect.QueryRow(ctx, s.pg, set+m)
-		s.caps.idleTimeout = err == nil && m != ""
+		_, err = pgconnect.QueryRow(ctx, s.pg, set+extra)
+		s.caps.idleTimeout = err == nil && extra != ""
 		if !isServerError(err) {
 			break
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
-// checkProduct refuses servers that speak the protocol but have another lock manager.
+// checkProduct refuses servers that speak the protocol but have a different lock manager.
 func checkProduct(status func(name string) string) error {
 	var product string
 	switch {
@@ -48,16 +48,22 @@ func (s *pendingSession) preflight(ctx context.Context) error {
 	if s.caps.fencing == driver.FencingNone {
 		return nil
 	}
+	return s.checkTokens(ctx)
+}
+
+// checkTokens disables fencing if the server cannot issue valid tokens.
+func (s *pendingSession) checkTokens(ctx context.Context) error {
 	check := "SELECT " + emitToken + " LIMIT 0"
 	if s.caps.verifyLSN {
 		check = "SELECT " + emitVerifiedLSN
 	}
-	row, err = pgconnect.QueryRow(ctx, s.pg, check)
+	row, err := pgconnect.QueryRow(ctx, s.pg, check)
 	if len(row) > 0 {
 		_, _, err = parseToken(string(row[0]))
 	}
 	if isUnusable(err) || isCode(err, walHidden) || errors.Is(err, errBadLSN) {
-		s.caps.fencing, s.caps.noTokens = driver.FencingNone, err
+		s.caps.fencing = driver.FencingNone
+		s.caps.noTokens = err
 		return nil
 	}
 	return err

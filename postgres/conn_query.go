@@ -40,6 +40,6 @@ func (c plainConn) query(ctx context.Context, sql string) (all [][]string, _ err
 	return all, err
 }
 
-// joinColumns makes one value of a row, for a [reply]. Text cannot contain a zero byte.
+// joinColumns encodes a row as one string for a [reply]. Postgres text cannot contain the separator.
 func joinColumns(row [][]byte) string  { return string(bytes.Join(row, []byte{0})) }
 func splitColumns(row string) []string { return strings.Split(row, "\x00") }

@@ -33,7 +33,8 @@ type tableURL struct {
 }
 
 func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
-	o, settings := leasetable.ReadURL(u), pgurl.Read(u)
+	o := leasetable.ReadURL(u)
+	settings := pgurl.Read(u)
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
@@ -43,7 +44,8 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	}
 	login := &config.ConnConfig.Config
 	t := &tableURL{options: o, config: config, role: settings.Role(), findings: settings.Findings(login)}
-	if o.Table == "" && o.Prefix == "" && settings.NamesSchema(login) {
+	usesDefaults := o.Table == "" && o.Prefix == ""
+	if usesDefaults && settings.NamesSchema(login) {
 		t.notes = append(t.notes, ignoredSchema)
 	}
 	s, err := t.open(ctx)
@@ -54,8 +56,8 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 }
 
 // open acts as the URL's role if the table is missing, or the login itself may not use it. The role
-// then owns a new table, so that its other logins can use it. Released URLs may have a role that the
-// server or a pooler refuses. The login then creates the table.
+// then owns a new table, so that its other logins can use it. If the server or a pooler refuses the
+// role, the login creates the table.
 func (t *tableURL) open(ctx context.Context) (driver.Store, error) {
 	open := func(config *pgxpool.Config, mustExist bool) (driver.Store, error) {
 		source := tableSource(ctx, config)
@@ -81,7 +83,7 @@ func (t *tableURL) open(ctx context.Context) (driver.Store, error) {
 	case !errors.Is(err, leasetable.ErrNoTable):
 		return s, err
 	case errors.Is(roleErr, leasetable.ErrNoTable):
-		return nil, roleErr // its GRANT serves all logins
+		return nil, roleErr // it advises a GRANT to the role, which covers all its logins
 	}
 	return nil, fmt.Errorf("%w (as the URL's role: %v)", err, roleErr)
 }

@@ -36,19 +36,8 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	}
 	st, err := newStore(ctx, o, func(context.Context) (*pgconn.Config, error) { return settings.Config() })
 	if err != nil {
-		if cause := settings.PassfileError(config); cause != nil && isLoginFailure(err) {
-			err = fmt.Errorf("login failed without a password: %w", cause)
-		} else if cause != nil {
-			err = fmt.Errorf("%w (also: %v)", err, cause)
-		}
-		if !pgconnect.NamesServer(err, config.Host) {
-			_, addr := pgconn.NetworkAddress(config.Host, config.Port)
-			if len(u.Hosts) > 1 {
-				addr = strings.Join(u.Addrs("5432"), ",")
-			}
-			err = fmt.Errorf("%s: %w", addr, err)
-		}
-		return nil, err
+		err = withPassfileError(err, settings.PassfileError(config))
+		return nil, withServerAddr(err, u, config)
 	}
 	st.urlFindings = settings.Findings(config)
 	if config.Database == "" {
@@ -57,7 +46,30 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	return st, nil
 }
 
-// readPrefix reads prefix and its older spelling, lock_prefix.
+// withPassfileError adds to err why the password file was not used. cause may be nil.
+func withPassfileError(err, cause error) error {
+	switch {
+	case cause == nil:
+		return err
+	case isLoginFailure(err):
+		return fmt.Errorf("login failed without a password: %w", cause)
+	}
+	return fmt.Errorf("%w (also: %v)", err, cause)
+}
+
+// withServerAddr prefixes err with the URL's addresses, unless it already names a server.
+func withServerAddr(err error, u *driver.URL, config *pgconn.Config) error {
+	if pgconnect.NamesServer(err, config.Host) {
+		return err
+	}
+	_, addr := pgconn.NetworkAddress(config.Host, config.Port)
+	if len(u.Hosts) > 1 {
+		addr = strings.Join(u.Addrs("5432"), ",")
+	}
+	return fmt.Errorf("%s: %w", addr, err)
+}
+
+// readPrefix reads prefix and its alias, lock_prefix.
 func readPrefix(u *driver.URL) string {
 	prefix := u.Str("prefix", u.Str("lock_prefix", defaultPrefix))
 	if u.Str("lock_prefix", prefix) != prefix {

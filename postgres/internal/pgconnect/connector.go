@@ -49,8 +49,8 @@ type Candidate struct {
 	Conn   *pgconn.PgConn
 	Socket net.Conn // the dialer's, below TLS
 	Addr   string   // the address that was dialled
-	// Writable is set if the server was chosen by its state, and is writable. It continues a WHERE
-	// clause, with which a later statement checks that again.
+	// Writable is an SQL condition, starting with AND, with which a later statement checks that the
+	// server is still writable. It is empty if the server is read-only, or if any server is suitable.
 	Writable string
 }
 
@@ -62,13 +62,14 @@ func New(config func(context.Context) (*pgconn.Config, error)) *Connector {
 // Dialer returns the dialer of all connections.
 func (c *Connector) Dialer() *dialer.Dialer { return c.dialer }
 
-// MarkOpened tells c that the store has opened, so that a slow name no longer holds up the others.
+// MarkOpened tells c that the store has opened, so that a slow DNS lookup no longer delays other hosts.
 func (c *Connector) MarkOpened() { c.opened.Store(true) }
 
-// Close ends the work in the background. It leaves the connections open.
+// Close stops the dialer's background work. It leaves the connections open.
 func (c *Connector) Close() { c.dialer.Close() }
 
-// Connect first tries the last suitable server, since a silent one costs time, and then all in order.
+// Connect first tries the last suitable server, which avoids waiting for silent servers that are listed
+// before it. If that fails, it tries all servers in order.
 func (c *Connector) Connect(ctx context.Context, o Options) (*pgconn.PgConn, error) {
 	c.mu.Lock()
 	last := c.lastAddr
@@ -84,7 +85,7 @@ func (c *Connector) Connect(ctx context.Context, o Options) (*pgconn.PgConn, err
 	return conn, loginError(err)
 }
 
-// ConnectInOrder tries the servers as a new process would. Its error has all attempts.
+// ConnectInOrder tries the servers as a new process would. Its error lists all attempts.
 func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgConn, error) {
 	config, err := c.config(ctx)
 	if err != nil {
@@ -95,34 +96,41 @@ func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgCo
 		config.RuntimeParams["application_name"] = o.ApplicationName
 	}
 	config.DialFunc = withKeepAlive(config.DialFunc, o.KeepAlive)
-	servers, userLookup := serversOf(config), config.LookupFunc
-	c.adopt(config)
+	servers := serversOf(config)
+	userLookup := config.LookupFunc
+	c.useDialer(config)
 
 	answers := c.lookUpAll(ctx, servers, userLookup)
 	addresses := answers.countAddresses(servers)
 	config.LookupFunc = answers.lookup
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, addressTimeout)
 	if end, ok := ctx.Deadline(); ok { // a silent server must leave time for the next
-		config.ConnectTimeout = max(min(config.ConnectTimeout, time.Until(end)/time.Duration(addresses)), time.Millisecond)
+		perAddress := time.Until(end) / time.Duration(addresses)
+		config.ConnectTimeout = max(min(config.ConnectTimeout, perAddress), time.Millisecond)
 	}
 
 	l := &login{Options: o, dial: config.DialFunc, suitable: config.ValidateConnect}
 	if l.suitable == nil && len(servers) > 1 {
 		l.suitable = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
-	config.DialFunc, config.ValidateConnect = splitDial(l.dialServer, l.dialCancel), l.validate
+	config.DialFunc = splitDial(l.dialServer, l.dialCancel)
+	config.ValidateConnect = l.validate
 	conn, err := pgconn.ConnectConfig(forLogin(ctx), config)
+	c.updateLastAddr(l, addresses, err)
+	return conn, err
+}
 
+// updateLastAddr records which address Connect tries first, after a login that returned err.
+func (c *Connector) updateLastAddr(l *login, addresses int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case o.FormerAddr != "":
+	case l.FormerAddr != "": // that server need not be suitable
 	case err == nil && addresses > 1:
 		c.lastAddr = l.current.Addr
-	case err == nil, o.OnlyAddr != "":
+	case err == nil, l.OnlyAddr != "":
 		c.lastAddr = ""
 	}
-	return conn, err
 }
 
 func withKeepAlive(dial pgconn.DialFunc, keepAlive net.KeepAliveConfig) pgconn.DialFunc {
@@ -135,7 +143,7 @@ func withKeepAlive(dial pgconn.DialFunc, keepAlive net.KeepAliveConfig) pgconn.D
 	}
 }
 
-// login follows pgx from one address to the next.
+// login is the state of one ConnectInOrder. pgx calls its methods for each address that it tries.
 type login struct {
 	Options
 	dial     pgconn.DialFunc

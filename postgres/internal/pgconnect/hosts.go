@@ -41,7 +41,7 @@ type dnsAnswer struct {
 	err   error
 }
 
-// dnsAnswers has an answer for each host that is not a Unix socket.
+// dnsAnswers contains an answer for each host that is not a Unix socket.
 type dnsAnswers map[string]*dnsAnswer
 
 // lookup is a [pgconn.LookupFunc].
@@ -49,7 +49,7 @@ func (a dnsAnswers) lookup(_ context.Context, host string) ([]string, error) {
 	return a[host].addrs, a[host].err
 }
 
-// countAddresses counts at least one for each server.
+// countAddresses returns how many addresses the servers have. An unresolved server counts as one.
 func (a dnsAnswers) countAddresses(servers []server) int {
 	n := len(servers)
 	for _, s := range servers {
@@ -60,7 +60,8 @@ func (a dnsAnswers) countAddresses(servers []server) int {
 	return n
 }
 
-// lookUpAll looks up all hosts at the same time. If there are several, it leaves time for those that resolve.
+// lookUpAll looks up all hosts concurrently. With several hosts it uses a shorter timeout, so that a
+// hanging lookup leaves time to connect to the other hosts.
 func (c *Connector) lookUpAll(ctx context.Context, servers []server, userLookup pgconn.LookupFunc) dnsAnswers {
 	answers := make(dnsAnswers)
 	for _, s := range servers {

@@ -4,7 +4,7 @@
 //  1. Each login has its own copy of the user's configuration, after BeforeConnect.
 //  2. Its dial and lookup functions go through a [dialer.Dialer], and so follow that package's rules.
 //  3. pgx sends a cancel request only where that is allowed: see ErrNoCancel.
-//  4. Of several failed attempts, [errclass.PostgresLogin] chooses the one that counts.
+//  4. Of several failed attempts, [errclass.PostgresLogin] chooses the one to report.
 package pgconnect
 
 import (
@@ -44,8 +44,8 @@ func ConfigOf(ctx context.Context, pool *pgxpool.Config) (*pgx.ConnConfig, error
 	return config, nil
 }
 
-// transport is a store's [dialer.Dialer]. BeforeConnect may give each login other functions to dial
-// and look up with.
+// transport is a store's [dialer.Dialer]. BeforeConnect may give each login different dial and
+// lookup functions.
 type transport struct {
 	dialer *dialer.Dialer
 	lookup atomic.Pointer[pgconn.LookupFunc] // of the last login
@@ -65,9 +65,10 @@ func newTransport() *transport {
 	return t
 }
 
-// adopt makes the dials and lookups of config go through the dialer.
-func (t *transport) adopt(config *pgconn.Config) {
-	dial, lookup := config.DialFunc, config.LookupFunc
+// useDialer makes the dials and lookups of config go through the dialer.
+func (t *transport) useDialer(config *pgconn.Config) {
+	dial := config.DialFunc
+	lookup := config.LookupFunc
 	t.lookup.Store(&lookup)
 	config.LookupFunc = t.dialer.Lookup
 	config.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -20,8 +20,8 @@ import (
 const cancelTimeout = time.Second
 
 // indexPlans makes a session look rows up in the index. A prepared statement keeps its plan, and one
-// made for a small table would go on scanning it as it grows. The scans that remain then seem so
-// expensive that they would be compiled.
+// made for a small table would go on scanning it as it grows. JIT is off because the remaining
+// sequential scans then get cost estimates that would trigger it.
 const indexPlans = "set_config('enable_seqscan', 'off', false), set_config('jit', 'off', false)"
 
 var errNotReplicated = errors.New("the wait for the synchronous standby was canceled, so a failover may lose the write")
@@ -47,7 +47,7 @@ const (
 	anyServer
 )
 
-// connect prefers a writable server. Whether another will do is up to the store.
+// connect prefers a writable server. The store decides whether it can use a read-only server.
 func (tc *tableConnector) connect(ctx context.Context) (leasetable.Conn, error) {
 	conn, err := tc.login(ctx, writableServer)
 	if errors.Is(err, errPassedOver) {
@@ -61,8 +61,9 @@ func (tc *tableConnector) login(ctx context.Context, want target) (leasetable.Co
 	if err != nil {
 		return nil, err
 	}
-	tc.adopt(&config.Config)
-	config.DefaultQueryExecMode, config.StatementCacheCapacity = pgx.QueryExecModeExec, 256
+	tc.useDialer(&config.Config)
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec
+	config.StatementCacheCapacity = 256
 	several, err := tc.resolve(ctx, &config.Config)
 	if err != nil {
 		return nil, err
@@ -82,21 +83,26 @@ func (tc *tableConnector) login(ctx context.Context, want target) (leasetable.Co
 
 	ctx, cancel := context.WithTimeout(ctx, 2*callbackTimeout+config.ConnectTimeout) // for the lookup and the hooks too
 	defer cancel()
-	return await.Call(ctx, func() (_ leasetable.Conn, err error) {
-		if c.conn, err = pgx.ConnectConfig(forLogin(ctx), config); err != nil {
-			return nil, loginError(err)
-		}
-		if tc.config.AfterConnect != nil {
-			if err := tc.config.AfterConnect(ctx, c.conn); err != nil {
-				_ = c.conn.Close(ctx) // the hook's error is the cause
-				return nil, err
-			}
-		}
-		return c, nil
-	}, func(c leasetable.Conn) { c.Release(true) })
+	open := func() (leasetable.Conn, error) { return tc.open(ctx, c, config) }
+	return await.Call(ctx, open, func(c leasetable.Conn) { c.Release(true) })
 }
 
-// resolve reports whether there are several addresses to choose from.
+// open connects c, and runs the pool's AfterConnect hook.
+func (tc *tableConnector) open(ctx context.Context, c *tableConn, config *pgx.ConnConfig) (_ leasetable.Conn, err error) {
+	if c.conn, err = pgx.ConnectConfig(forLogin(ctx), config); err != nil {
+		return nil, loginError(err)
+	}
+	if tc.config.AfterConnect != nil {
+		if err := tc.config.AfterConnect(ctx, c.conn); err != nil {
+			_ = c.conn.Close(ctx) // the hook's error is the cause
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// resolve reports whether there are several addresses to choose from. A single host name is resolved
+// here, and c then uses that answer.
 func (tc *tableConnector) resolve(ctx context.Context, c *pgconn.Config) (several bool, err error) {
 	servers := serversOf(c)
 	if len(servers) > 1 || servers[0].isUnixSocket() {
@@ -123,7 +129,8 @@ type tableConn struct {
 // cancel one that timed out: PgBouncer 1.18 aborts if the server goes away during a cancel.
 func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 	var direct atomic.Bool
-	dial, afterConnect := config.DialFunc, config.AfterConnect
+	dial := config.DialFunc
+	afterConnect := config.AfterConnect
 	config.DialFunc = splitDial(dial, func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if !direct.Load() {
 			return nil, ErrNoCancel
@@ -132,7 +139,7 @@ func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 		defer cancel()
 		conn, err := dial(ctx, network, addr)
 		if err == nil {
-			_ = conn.SetDeadline(time.Now().Add(cancelTimeout)) // without one, pgx's own applies
+			_ = conn.SetDeadline(time.Now().Add(cancelTimeout)) // if this fails, pgx's own deadline applies
 		}
 		return conn, err
 	})
@@ -155,7 +162,7 @@ func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 	}
 }
 
-// watchReplication notices a commit whose wait for a synchronous standby somebody has canceled.
+// watchReplication notices a commit whose wait for a synchronous standby was canceled.
 // Postgres reports success then, with a warning.
 func (c *tableConn) watchReplication(config *pgconn.Config) {
 	onNotice := config.OnNotice
@@ -169,6 +176,7 @@ func (c *tableConn) watchReplication(config *pgconn.Config) {
 	}
 }
 
+// outcome returns a statement's error, or errNotReplicated if it committed without the standby.
 func (c *tableConn) outcome(err error) error {
 	if c.unreplicated.Swap(false) && err == nil {
 		return errNotReplicated

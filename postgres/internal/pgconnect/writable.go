@@ -18,7 +18,7 @@ const ThisDatabase = "(SELECT oid FROM pg_database WHERE datname = current_datab
 const insufficientPrivilege = "42501"
 
 // The conditions for a writable server. ALTER DATABASE and ALTER ROLE change only new sessions,
-// and a pooler hands out old ones, so the catalog counts too: its most specific entry.
+// and a pooler hands out old ones, so the most specific entry of the catalog is checked too.
 const (
 	sessionIsWritable = " AND current_setting('default_transaction_read_only') = 'off'"
 	catalogIsWritable = ` AND (SELECT setconfig::text ~* 'default_transaction_read_only=(on|t|y|1)' FROM pg_db_role_setting
@@ -28,7 +28,7 @@ const (
 	clientOverrides = " AND (SELECT source FROM pg_settings WHERE name = 'default_transaction_read_only') = 'client'"
 )
 
-// checkSuitable asks suitable about a server, in the state that a new session would find. If the
+// checkSuitable calls suitable with the read-only setting that a new session would get. If the
 // server is writable it returns an SQL condition, with which each later statement checks that again.
 func checkSuitable(ctx context.Context, c *pgconn.PgConn, suitable pgconn.ValidateConnectFunc) (writable string, err error) {
 	row, err := QueryRow(ctx, c, "SELECT "+ThisDatabase+" WHERE true"+sessionIsWritable+fmt.Sprintf(catalogIsWritable, ThisDatabase))
@@ -46,17 +46,22 @@ func checkSuitable(ctx context.Context, c *pgconn.PgConn, suitable pgconn.Valida
 	case err != nil && errclass.SQLState(err) != insufficientPrivilege:
 		return "", err
 	}
+	return "", checkAsReadOnly(ctx, c, suitable)
+}
+
+// checkAsReadOnly calls suitable inside a read-only transaction, so that it sees a read-only server.
+func checkAsReadOnly(ctx context.Context, c *pgconn.PgConn, suitable pgconn.ValidateConnectFunc) error {
 	if _, err := QueryRow(ctx, c, "BEGIN READ ONLY; SET LOCAL default_transaction_read_only = on"); err != nil {
-		return "", err
+		return err
 	}
 	refused := suitable(ctx, c)
-	_, err = QueryRow(ctx, c, "ROLLBACK")
-	return "", cmp.Or(refused, err)
+	_, err := QueryRow(ctx, c, "ROLLBACK")
+	return cmp.Or(refused, err)
 }
 
 var errPassedOver = errors.New("the server is read-only")
 
-// passOverReadOnly makes pgx go on to the next address after a read-only server. Its own check
+// passOverReadOnly makes pgx go on to the next address after a read-only server. pgx's own check
 // trusts the session, which a pooler may have opened before a switchover.
 func passOverReadOnly(c *pgconn.Config) {
 	validate := c.ValidateConnect
