@@ -18,7 +18,8 @@ func Key(n int64) string { return rawKeyPrefix + strconv.FormatInt(n, 10) + ")" 
 
 const rawKeyPrefix = "postgres.Key("
 
-// lockKey returns the number of a name's advisory lock: see docs/internals/format.md.
+// lockKey returns the key of a name's advisory lock. Every release must compute the same key, or two
+// releases would not exclude each other: see docs/internals/format.md.
 func lockKey(prefix, name string) int64 {
 	if base := slot.Base(name); base != name {
 		index, err := strconv.ParseInt(leadingDigits(strings.TrimPrefix(name, slot.Prefix(base))), 10, 64)
@@ -27,17 +28,28 @@ func lockKey(prefix, name string) int64 {
 		}
 		return slotBlock(lockKey(prefix, base)) | index
 	}
-	if digits, ok := strings.CutPrefix(name, rawKeyPrefix); ok {
-		digits, ok = strings.CutSuffix(digits, ")")
-		if n, err := strconv.ParseInt(digits, 10, 64); ok && err == nil && Key(n) == name {
-			return n
-		}
+	if n, ok := parseRawKey(name); ok {
+		return n
 	}
-	sum := sha256.Sum256(append(append(append(make([]byte, 0, 128), prefix...), 0), name...))
+	input := make([]byte, 0, 128)
+	input = append(input, prefix...)
+	input = append(input, 0)
+	input = append(input, name...)
+	sum := sha256.Sum256(input)
 	return int64(binary.BigEndian.Uint64(sum[:]))
 }
 
-// queueKey returns the number of the second lock, for which the waiters queue: see
+// parseRawKey is the inverse of [Key]. It rejects other spellings of a number, such as "+1".
+func parseRawKey(name string) (n int64, ok bool) {
+	digits, ok := strings.CutPrefix(name, rawKeyPrefix)
+	if !ok {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(strings.TrimSuffix(digits, ")"), 10, 64)
+	return n, err == nil && Key(n) == name
+}
+
+// queueKey returns the key of the queue lock, which orders the waiters for a lock: see
 // docs/internals/format.md.
 func queueKey(key int64) int64 { return deriveKey("interlock queue\x00", key) }
 
@@ -55,14 +67,15 @@ func deriveKey(purpose string, key int64) int64 {
 	return int64(binary.BigEndian.Uint64(sum[:]))
 }
 
-// applicationName returns a session's application_name. It tells others how long the session's locks
-// can outlive their holders. It names no holder, since many share a session.
+// applicationName returns a session's application_name. It tells other clients how long the session's
+// locks can outlive their holders. It names no holder, since many share a session.
 func applicationName(ttl time.Duration) string {
 	return fmt.Sprintf("interlock %d", ttl.Milliseconds())
 }
 
-func ttlOfApplication(label string) time.Duration {
-	ms, _ := strings.CutPrefix(label, "interlock ")
+// ttlOfApplication is the inverse of applicationName.
+func ttlOfApplication(name string) time.Duration {
+	ms, _ := strings.CutPrefix(name, "interlock ")
 	n, _ := strconv.ParseInt(ms, 10, 64) // 0 for other programs' names
 	return time.Duration(n) * time.Millisecond
 }

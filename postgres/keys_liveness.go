@@ -6,10 +6,10 @@ import (
 	"strconv"
 )
 
-// newLivenessKey returns the number of a lock that shows that a session exists. When a server
-// ends a session it frees its locks in 16 parts, one after the other. The liveness key is in the
-// first part, so whoever gets one of the session's other locks can see that the session
-// is gone.
+// newLivenessKey returns the key of a lock that a session holds for as long as it exists. The server
+// frees the locks of a closing session in the order of its lock table's 16 partitions. The liveness key
+// is in the first partition, so a waiter that acquires any other lock of that session can see that the
+// session has ended.
 func newLivenessKey(database string) int64 {
 	for {
 		if livenessKey := rand.Int64N(1 << 62); isLivenessKey(database, livenessKey) {
@@ -26,14 +26,15 @@ func isLivenessKey(database string, livenessKey int64) bool {
 	return min(key1, key2) >= 1<<10 && freedFirst(uint32(oid), key1, key2, 2)
 }
 
-// freedFirst reports whether the advisory lock of two numbers is in the first part, both
-// before PostgreSQL 14 and since. The hash includes the kind of lock, which was 9 and is 10.
-func freedFirst(database, key1, key2, numbers uint32) bool {
-	const user = 2 // the user lock method
-	is := func(advisory uint32) bool {
-		return hashOf([4]uint32{database, key1, key2, numbers | advisory<<16 | user<<24})%16 == 0
+// freedFirst reports whether an advisory lock is in the first partition on every server version. arity
+// is 1 for a bigint key and 2 for a pair. The hash includes the lock tag type, which is 9 before
+// PostgreSQL 14 and 10 since.
+func freedFirst(database, key1, key2, arity uint32) bool {
+	const userLockMethod = 2
+	inFirstPartition := func(tagType uint32) bool {
+		return hashOf([4]uint32{database, key1, key2, arity | tagType<<16 | userLockMethod<<24})%16 == 0
 	}
-	return is(9) && is(10)
+	return inFirstPartition(9) && inFirstPartition(10)
 }
 
 // hashOf returns the server's hash of 16 bytes (hash_bytes, which is Jenkins' lookup3).

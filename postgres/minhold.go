@@ -8,9 +8,10 @@ import (
 )
 
 // keepForMinHold answers releases whose MinHold is not over. An advisory lock has no timeout
-// of its own, so it renews the session, and the engine releases again later.
+// of its own, so the session is renewed, and the engine releases again later.
 func (s *session) keepForMinHold(ctx context.Context, kept []*driver.Claim) {
-	if s.renew(ctx, kept); s.err() != nil {
+	s.renew(ctx, kept)
+	if s.err() != nil {
 		s.failClaims(ctx, kept) // after Gone, Free is not called again
 	}
 	for _, c := range kept {

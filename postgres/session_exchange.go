@@ -10,25 +10,25 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// exchange is a statement, or several that the server carries out as one, with the memory for
-// that. It belongs to the sender, and to readLoop while it is in the pipeline.
+// exchange is one round trip: statements that the server runs in one transaction, and their reply. Its
+// buffers are reused. It belongs to the sender, and to readLoop while it is in the pipeline.
 type exchange struct {
-	request []byte       // the encoded messages
-	written []*statement // the statements in request
-	invalid error        // why one could not be encoded
-	parsed  []string     // names of statements that the server prepares first
-	guarded bool         // it checks the session's mark, and has no rows if that is wrong
-	probe   bool         // it has no statement: see probeIfUnanswered
-	params  [][]byte     // of the next statement; the first is the mark
-	text    []byte       // of the parameters
-	bind    pgproto3.Bind
+	request   []byte       // the encoded messages
+	written   []*statement // the statements in request
+	encodeErr error        // why a message could not be encoded
+	parsed    []string     // names of statements that the server prepares first
+	guarded   bool         // it checks the session's mark, and returns no rows on a mismatch
+	probe     bool         // it has no statement: see probeIfUnanswered
+	params    [][]byte     // of the next statement; the first is the mark
+	text      []byte       // the buffer that params point into
+	bind      pgproto3.Bind
 
 	claims  []*claimState // the locks that it takes or frees, in the order of the rows
 	onReply replyHandler  // may be nil
 
 	size  int // how much of maxPipelined it uses
 	sent  driver.Instant
-	ticks int // under session.mu: ticks of keepAliveLoop as the first in the pipeline, less those that it may take
+	ticks int // under session.mu: keepAliveLoop's ticks at the head of the pipeline, minus the ticks for which it may block
 
 	reply
 }
@@ -38,26 +38,26 @@ type replyHandler func(*session, *exchange)
 
 // seal ends the request with a Sync and returns it. x is then ready for the reply.
 func (x *exchange) seal() ([]byte, error) {
-	x.expect(x.written)
+	x.reset(x.written)
 	if !x.isSimple() {
 		x.encode(new(pgproto3.Sync).Encode)
 	}
 	x.sent = driver.Now()
 	request := x.request
-	x.request, x.written = x.request[:0], x.written[:0]
-	return request, x.invalid
+	x.request = x.request[:0]
+	x.written = x.written[:0]
+	return request, x.encodeErr
 }
 
 func (x *exchange) encode(message func(dst []byte) ([]byte, error)) {
-	if x.invalid == nil {
-		x.request, x.invalid = message(x.request)
+	if x.encodeErr == nil {
+		x.request, x.encodeErr = message(x.request)
 	}
 }
 
 func (s *session) newExchange() *exchange { return &exchange{params: [][]byte{[]byte(s.mark)}} }
 
-// rows carries out a statement that changes nothing, and returns the first value of each
-// row.
+// rows runs a read-only statement, and returns the first column of each row.
 func (s *session) rows(ctx context.Context, st *statement, params ...string) ([]string, error) {
 	write := func() bool {
 		s.write(st, params...)
@@ -71,11 +71,15 @@ func (s *session) rows(ctx context.Context, st *statement, params ...string) ([]
 		size += len(p)
 	}
 	var values []string
-	var refused error
-	if err := s.submit(ctx, size, write, func(_ *session, x *exchange) { values, refused = slices.Clone(x.rows), x.err }); err != nil {
+	var serverErr error
+	onReply := func(_ *session, x *exchange) {
+		values = slices.Clone(x.rows)
+		serverErr = x.err
+	}
+	if err := s.submit(ctx, size, write, onReply); err != nil {
 		return nil, err // onReply may still write to values
 	}
-	return values, classifyError(refused)
+	return values, classifyError(serverErr)
 }
 
 // value is rows for a statement with one row.
@@ -100,18 +104,19 @@ func (s *session) write(st *statement, params ...string) {
 	s.bind(st)
 }
 
-// add adds a parameter for bind: the part of text that is new.
+// add adds a parameter for the next bind. text must be x.text with the parameter appended.
 func (x *exchange) add(text []byte) {
 	x.params = append(x.params, text[len(x.text):])
 	x.text = text
 }
 
-// bind writes a statement with the added parameters. A statement that takes or frees locks
-// also has the session's mark as its first parameter.
+// bind writes a statement with the added parameters. A guarded statement also gets the session's mark
+// as its first parameter.
 func (s *session) bind(st *statement) {
 	x := s.out
 	s.prepare(st)
-	x.bind.PreparedStatement, x.bind.Parameters = st.name, x.params
+	x.bind.PreparedStatement = st.name
+	x.bind.Parameters = x.params
 	if st.isGuarded() {
 		x.guarded = true
 	} else {
@@ -120,10 +125,11 @@ func (s *session) bind(st *statement) {
 	x.encode(x.bind.Encode)
 	x.encode(new(pgproto3.Execute).Encode)
 	x.written = append(x.written, st)
-	x.params, x.text = x.params[:1], x.text[:0]
+	x.params = x.params[:1]
+	x.text = x.text[:0]
 }
 
-// prepare has the server know a statement.
+// prepare writes a Parse message, unless the session or this exchange has already prepared st.
 func (s *session) prepare(st *statement) {
 	if s.prepared[st.name] || slices.Contains(s.out.parsed, st.name) {
 		return

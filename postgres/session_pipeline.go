@@ -14,21 +14,23 @@ import (
 // pipeline, and makes way for the next sender. The server answers in order, and readLoop
 // wakes the caller once it has handled the reply. Each exchange is a transaction of its own.
 //
-// Whatever the sender waits for delays every name. So a claim that depends on an earlier answer
-// waits elsewhere: see claimBlocked.
+// A sender that waits delays every other lock on the session. So a claim that depends on an earlier
+// answer waits without being the sender: see claimBlocked.
 
 const (
-	// maxCalls is how many calls the engine may have under way to a distant server.
+	// maxCalls is how many calls the engine may have in flight to a distant server.
 	maxCalls = 16
-	// maxPipelined limits the bytes of the exchanges under way. They must fit into the socket's
+	// maxPipelined limits the bytes of the exchanges in flight. They must fit into the socket's
 	// buffer, because a write cannot be cancelled.
 	maxPipelined = 32 << 10
-	// callSize and numberSize estimate the bytes of an exchange without its parameters, and of a number in those.
-	callSize, numberSize = 256, 21
+	// callSize estimates the bytes of an exchange without its parameters.
+	callSize = 256
+	// numberSize is the most bytes that an int64 and its separator take in a parameter.
+	numberSize = 21
 )
 
-// submit carries out statements that do not block, whose parameters have size bytes. write returns
-// false if there is nothing to send. If ctx ends before the answer, submit returns errUnanswered,
+// submit runs statements that do not block, whose parameters have size bytes. write returns
+// false if there is nothing to send. If ctx is done before the answer, submit returns errUnanswered,
 // and onReply is called later: a statement cannot be cancelled safely, and closing the connection
 // would free all its locks. If the connection fails, onReply is not called.
 func (s *session) submit(ctx context.Context, size int, write func() bool, onReply replyHandler) error {
@@ -41,18 +43,18 @@ func (s *session) submit(ctx context.Context, size int, write func() bool, onRep
 	}
 	number := s.send(size, 0, onReply)
 	s.leave()
-	_ = s.await(ctx, func() bool { return s.answered >= number }) // outcome has the error
+	_ = s.await(ctx, func() bool { return s.answered >= number }) // outcome reports the error
 	return s.outcome(number)
 }
 
-// exec carries out what the sender has written since enter. The statements may block at the server
+// exec runs the statements that the sender has written since enter. They may block at the server
 // for up to blockTimeout. The reply is valid until the next exec or leave, and empty if the session
 // has ended first.
 func (s *session) exec(blockTimeout time.Duration) (reply, error) {
 	number := s.send(0, blockTimeout, nil)
-	_ = s.waitUntil(context.Background(), func() bool { return s.answered >= number }) // outcome has the error
+	_ = s.waitUntil(context.Background(), func() bool { return s.answered >= number }) // outcome reports the error
 	if err := s.outcome(number); err != nil {
-		s.out = s.newExchange() // readLoop may still write to the last
+		s.out = s.newExchange() // readLoop may still write to the previous exchange
 		return reply{}, err
 	}
 	return s.out.reply, classifyError(s.out.err)
@@ -90,21 +92,22 @@ func (s *session) enterBehind(ctx context.Context, size int) error {
 	})
 	if err != nil {
 		s.leave()
-	} else if !empty { // the memory of the last one may still be in use
+	} else if !empty { // the previous exchange's buffers may still be in use
 		s.out = s.newExchange()
 	}
 	return err
 }
 
-// becomeSender serves callers in the order of their arrival. It gives up as await does.
+// becomeSender blocks until the caller is the sender, in FIFO order. It fails if ctx is done, the
+// session ends, or the server is silent.
 func (s *session) becomeSender(ctx context.Context) error {
 	select {
 	case s.sender <- struct{}{}:
 		return nil
 	default:
 	}
-	look := time.NewTicker(s.tick())
-	defer look.Stop()
+	tick := time.NewTicker(s.tick())
+	defer tick.Stop()
 	var cause error
 	for cause == nil {
 		select {
@@ -114,7 +117,7 @@ func (s *session) becomeSender(ctx context.Context) error {
 			cause = s.err()
 		case <-ctx.Done():
 			cause = ctx.Err()
-		case <-look.C:
+		case <-tick.C:
 			if s.isSilent() {
 				cause = errTimeout
 			}
@@ -129,12 +132,13 @@ func (s *session) leave() { <-s.sender }
 // that s.answered reaches with the reply. The exchange itself may be in use again by then.
 func (s *session) send(size int, blockTimeout time.Duration, onReply replyHandler) (number uint64) {
 	x := s.out
-	// Nothing may follow while it is unknown which statements the server has prepared, or behind a
-	// pooler, which may take the first answer for the last.
+	// The exchange fills the pipeline if it prepares statements, since the next sender must know whether
+	// that succeeded. It also does so behind a pooler, which may mistake the first reply for the last.
 	if s.pooled || len(x.parsed) > 0 {
 		size = maxPipelined
 	}
-	x.size, x.onReply = size, onReply
+	x.size = size
+	x.onReply = onReply
 	x.ticks = -int(blockTimeout / s.tick())
 	request, err := x.seal()
 	s.writeMu.Lock()
@@ -152,9 +156,9 @@ func (s *session) send(size int, blockTimeout time.Duration, onReply replyHandle
 	return number
 }
 
-// probeIfUnanswered sends an empty exchange if a session with locks still waits for that of number.
-// A firewall that has dropped the connection, and the answer with it, resets it only when more
-// data comes; and the unanswered statement may be the ping.
+// probeIfUnanswered sends an empty exchange if the session holds locks and the exchange with that number
+// is still unanswered. A firewall that has dropped the connection resets it only when more data
+// arrives, and no further ping is sent while a ping is unanswered.
 func (s *session) probeIfUnanswered(number uint64) {
 	probe := &exchange{probe: true}
 	request, err := probe.seal()
@@ -163,7 +167,8 @@ func (s *session) probeIfUnanswered(number uint64) {
 	}
 	s.mu.Lock()
 	last := len(s.pipeline) - 1
-	due := s.holders > 0 && s.answered < number && !s.pipeline[last].probe
+	unanswered := s.answered < number
+	due := s.holders > 0 && unanswered && !s.pipeline[last].probe
 	if due {
 		s.pipeline = append(s.pipeline, probe)
 	}

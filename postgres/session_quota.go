@@ -12,13 +12,13 @@ import (
 const (
 	// initialQuota is how many locks a new session may take before it checks the server's lock table.
 	initialQuota = 4
-	// quotaMaxAge is how long a session relies on a check of the lock table. After that, others may
-	// have used the entries that it has freed.
+	// quotaMaxAge is how long a session relies on a check of the lock table. After that, other clients
+	// may have used the entries that the session has freed.
 	quotaMaxAge = 100 * time.Millisecond
 )
 
-// reserveQuota checks whether the server's lock table has room for n entries, if the session
-// has used up its last share.
+// reserveQuota returns an error unless the session may take n more locks. If its quota is too small,
+// it gets a new quota from the free space in the server's lock table.
 func (s *session) reserveQuota(ctx context.Context, n int) error {
 	s.mu.Lock()
 	if s.quota > s.maxQuota && !isRecent(s.quotaChecked, quotaMaxAge) {
@@ -29,16 +29,17 @@ func (s *session) reserveQuota(ctx context.Context, n int) error {
 	if enough {
 		return nil
 	}
-	left, err := s.value(ctx, lockQuota, strconv.Itoa(n))
+	answer, err := s.value(ctx, lockQuota, strconv.Itoa(n))
 	if err != nil {
 		return err
 	}
-	more, err := strconv.Atoi(left)
-	if err != nil || more < n {
+	quota, err := strconv.Atoi(answer)
+	if err != nil || quota < n {
 		return errors.Join(errLockTableFull, err)
 	}
 	s.mu.Lock()
-	s.quota, s.quotaChecked = more, driver.Now()
+	s.quota = quota
+	s.quotaChecked = driver.Now()
 	s.mu.Unlock()
 	return nil
 }

@@ -5,13 +5,13 @@ import "slices"
 // reply is the server's answer to an exchange. It knows which statement each row belongs to.
 type reply struct {
 	asked []*statement // in order, each at most once
-	rows  []string     // the first value of each; "" for NULL
+	rows  []string     // the first column of each row; "" for NULL
 	ends  []int        // len(rows) after each statement that has completed
 	err   error        // from the server, which then skips the remaining statements
 }
 
-// expect empties the reply for new statements, and keeps its memory.
-func (r *reply) expect(asked []*statement) {
+// reset empties the reply for new statements, and keeps its memory.
+func (r *reply) reset(asked []*statement) {
 	*r = reply{asked: append(r.asked[:0], asked...), rows: r.rows[:0], ends: r.ends[:0]}
 }
 
@@ -29,8 +29,8 @@ func (r *reply) addRow(values [][]byte) {
 
 func (r *reply) completeStatement() { r.ends = append(r.ends, len(r.rows)) }
 
-// rowsOf returns the rows of a statement, even if it failed after them. One that was not asked
-// or was skipped has none.
+// rowsOf returns the rows of a statement, even if it failed after them. It returns nil if the
+// statement was not sent, or if the server skipped it.
 func (r *reply) rowsOf(st *statement) []string {
 	i := slices.Index(r.asked, st)
 	if i < 0 || i > len(r.ends) {
@@ -46,7 +46,7 @@ func (r *reply) rowsOf(st *statement) []string {
 	return rows
 }
 
-// valueOf returns the first of rowsOf, or "".
+// valueOf returns the first row of a statement, or "" if there is none.
 func (r *reply) valueOf(st *statement) string {
 	if rows := r.rowsOf(st); len(rows) > 0 {
 		return rows[0]
@@ -54,7 +54,7 @@ func (r *reply) valueOf(st *statement) string {
 	return ""
 }
 
-// failedAt reports whether err is the error of st.
+// failedAt reports whether st is the statement that caused r.err.
 func (r *reply) failedAt(st *statement) bool {
 	return r.err != nil && slices.Index(r.asked, st) == len(r.ends)
 }

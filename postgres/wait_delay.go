@@ -91,7 +91,8 @@ func (h *holderHistory) update(t lockTable, key int64, behind bool) lockState {
 	// A session that is closing has lost its liveness key, but may still hold the lock.
 	hasLiveHolder := len(state.livenessKeys) > 0
 	followedWriter := behind && !h.shared
-	delayObserved := hasLiveHolder && (state.exclusive || followedWriter)
+	holderHasWaited := state.exclusive || followedWriter
+	delayObserved := hasLiveHolder && holderHasWaited
 	if h.anyEnded(t) && !delayObserved {
 		h.ended = driver.Now()
 	}

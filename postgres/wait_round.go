@@ -12,22 +12,23 @@ import (
 // roundKey selects the waiters that poll together.
 type roundKey struct{ ttl, pause time.Duration }
 
-// round is one batch of tries on the shared session, and one look at the server's lock table.
+// round is one batch of tries on the shared session, and one lookup in the server's lock table.
 type round struct {
-	members map[*waiter]*driver.Claim // with their tries, or nil; under waiters.mu, and nil once the round has begun
-	looked  bool                      // it reads table: because a member wants that, or has got a lock
+	members map[*waiter]*driver.Claim // each waiter's try, if any; under waiters.mu, and nil once the round has begun
+	looked  bool                      // table is read, because a member asked for it or acquired a lock
 	done    chan struct{}             // closed when the tries are answered, and table or err is set
 	table   lockTable
 	err     error
 }
 
-// internalClaim returns a claim for a lock that a waiter takes by itself, whoever is in line for it.
+// internalClaim returns a claim with which a waiter tries a lock for itself. It ignores the queue lock.
 func internalClaim(cs *claimState) *driver.Claim {
-	cs.queueKey, cs.lost = cs.key, func(error) {}
+	cs.queueKey = cs.key
+	cs.lost = func(error) {}
 	return &driver.Claim{Name: Key(cs.key), Queue: true, Data: cs}
 }
 
-// free gives up an internal claim, which may be nil. If the session is slow, that goes on in the background.
+// free releases an internal claim, which may be nil. If the first attempt fails, it retries in the background.
 func (st *store) free(c *driver.Claim) {
 	if c == nil || c.Data == nil || c.Data.(*claimState).s == nil {
 		return
@@ -48,9 +49,10 @@ func (st *store) free(c *driver.Claim) {
 	}
 }
 
-// joinRound adds the waiter to the next round. Without a try it only looks at the holder.
+// joinRound adds the waiter to the next round. If try is nil, the round only looks up the holders.
 func (p *poller) joinRound(try *driver.Claim) *round {
-	ws, key := &p.st.waiters, roundKey{p.ttl, p.pause()}
+	ws := &p.st.waiters
+	key := roundKey{p.ttl, p.pause()}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	r := ws.rounds[key]
@@ -60,11 +62,12 @@ func (p *poller) joinRound(try *driver.Claim) *round {
 		p.st.bg.Go(func() { r.run(p.st, key) })
 	}
 	r.members[p.waiter] = try
-	r.looked = r.looked || try == nil || !isRecent(p.looked, maxPause)
+	needsLookup := try == nil || !isRecent(p.looked, maxPause)
+	r.looked = r.looked || needsLookup
 	return r
 }
 
-// leave returns false if the round has begun.
+// leave removes a waiter from the round. It returns false if the round has already begun.
 func (r *round) leave(w *waiter) bool {
 	w.st.waiters.mu.Lock()
 	defer w.st.waiters.mu.Unlock()
@@ -72,30 +75,38 @@ func (r *round) leave(w *waiter) bool {
 	return r.members != nil
 }
 
+// begin closes the round to new members, and returns the keys to look up and the tries to send.
+func (r *round) begin(ws *waiters, key roundKey) (keys []int64, tries []*driver.Claim) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	delete(ws.rounds, key)
+	for w, try := range r.members {
+		keys = append(keys, w.key, queueKey(w.key))
+		if try != nil {
+			tries = append(tries, try)
+		}
+	}
+	r.members = nil
+	return keys, tries
+}
+
+// run sleeps for the pause, sends the tries, and looks up the holders. A grant always needs that
+// lookup, which shows whether the lock delay applies.
 func (r *round) run(st *store, key roundKey) {
 	defer close(r.done)
 	select {
 	case <-time.After(key.pause - backoff.Jitter(key.pause/4)):
 	case <-st.life.Done():
 	}
-	var keys []int64
-	var tries []*driver.Claim
-	st.waiters.mu.Lock()
-	delete(st.waiters.rounds, key)
-	for w, try := range r.members {
-		if keys = append(keys, w.key, queueKey(w.key)); try != nil {
-			tries = append(tries, try)
-		}
-	}
-	r.members = nil
-	st.waiters.mu.Unlock()
+	keys, tries := r.begin(&st.waiters, key)
 	if len(keys) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(st.life, requestTimeout)
 	defer cancel()
 	s, err := st.pool.enter(ctx, key.ttl)
-	if r.err = err; err != nil {
+	if err != nil {
+		r.err = err
 		return
 	}
 	defer st.pool.leave(s)
@@ -106,7 +117,9 @@ func (r *round) run(st *store, key roundKey) {
 		}
 		s.do(ctx, tries)
 	}
-	if r.looked = r.looked || slices.ContainsFunc(tries, func(c *driver.Claim) bool { return c.State == driver.Granted }); r.looked {
+	anyGranted := slices.ContainsFunc(tries, func(c *driver.Claim) bool { return c.State == driver.Granted })
+	r.looked = r.looked || anyGranted
+	if r.looked {
 		r.table, r.err = s.lookUp(ctx, keys)
 	}
 }

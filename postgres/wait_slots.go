@@ -22,7 +22,8 @@ func (st *store) pollGate(ctx context.Context, c *driver.Claim) {
 			return
 		}
 		c.Sent = driver.Now()
-		switch st.Do(ctx, []*driver.Claim{c}); c.State {
+		st.Do(ctx, []*driver.Claim{c})
+		switch c.State {
 		case driver.Held:
 		case driver.Granted:
 			return
