@@ -19,10 +19,7 @@ var _ checkup.Patient = (*store)(nil)
 
 // Checkup implements [checkup.Patient].
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	all := slices.Clone(st.urlFindings)
-	found := func(grave bool, what, why, mend string) {
-		all = append(all, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
-	}
+	all := findingList(slices.Clone(st.urlFindings))
 	var proxy pgpool
 	err := st.withConn(ctx, func(c *pgconn.PgConn) error {
 		trip, err := checkup.Trip(func() error { _, err := pgconnect.Query(ctx, c, "SELECT 1"); return err })
@@ -30,61 +27,17 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			return err
 		}
 		all = append(all, checkup.Slow(trip, lock.DefaultTTL)...)
-		questions := []struct{ about, sql string }{
-			{"the server's version", "current_setting('server_version_num')"},
-			{"fsync", walIsDurable},
-			{"max_connections", "current_setting('max_connections')"},
-			{"the number of connections", "count(datid) FROM pg_stat_activity"},
-			{"the size of the lock table", "current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int)"},
-			{"the number of locks", locksInTable},
-			{"synchronous_standby_names", "current_setting('synchronous_standby_names')"},
-			{"the standbys", "CASE WHEN bool_or(sync_state <> 'async') THEN 'sync' WHEN bool_or(sync_state IS NULL) THEN 'hidden' ELSE 'none' END FROM pg_stat_replication"},
-			{"statement_timeout", "setting FROM pg_settings WHERE name = 'statement_timeout'"},
-			{"max_locks_per_transaction", "current_setting('max_locks_per_transaction')"},
-		}
-		r := make([]string, len(questions))
-		for i, q := range questions {
-			switch rows, err := pgconnect.Query(ctx, c, "SELECT "+q.sql); {
-			case isCode(err, "42501"):
-				all = append(all, checkup.Unchecked("could not read "+q.about, err.Error(), "grant that permission, or run the check as a user who has it"))
-			case err != nil:
-				return err
-			case len(rows) == 1:
-				r[i] = rows[0][0]
-			}
+		var status serverStatus
+		if err := status.read(ctx, c, &all); err != nil {
+			return err
 		}
 		if _, err := pgconnect.Query(ctx, c, checkTerminate); isUnusable(err) {
-			found(false, "cannot terminate sessions: "+err.Error(), "Break fails, and the locks of a broken connection may stay for one TTL", "GRANT the user EXECUTE on pg_terminate_backend and SELECT on pg_locks")
+			all.add(false, "cannot terminate sessions: "+err.Error(), "Break fails, and the locks of a broken connection may stay for one TTL", "GRANT the user EXECUTE on pg_terminate_backend and SELECT on pg_locks")
 		}
 		if cause := st.caps.noTokens; cause != nil {
-			found(false, "fencing tokens are unavailable: "+cause.Error(), "only locks without a token work", "GRANT EXECUTE on a revoked function; on Aurora set rds.logical_replication, or use a transaction lock")
+			all.add(false, "fencing tokens are unavailable: "+cause.Error(), "only locks without a token work", "GRANT EXECUTE on a revoked function; on Aurora set rds.logical_replication, or use a transaction lock")
 		}
-		number := func(i int) int { n, _ := strconv.Atoi(r[i]); return n }
-		if number(0) < 140000 {
-			found(false, "the server is older than version 14", "it has no idle_session_timeout, so a dead host's locks stay until TCP times out, which may take hours",
-				"upgrade it, or: ALTER SYSTEM SET tcp_keepalives_idle = 30; SELECT pg_reload_conf()")
-		}
-		if r[1] == "f" {
-			found(true, "fsync is off", "after a crash fencing tokens can go backwards, and the storage may accept stale writes or refuse all writes", "ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()")
-		}
-		if most, now := number(2), number(3); now > most*8/10 {
-			found(true, r[3]+" of "+r[2]+" connections are in use", "at the limit, clients can neither connect nor reconnect",
-				"ALTER SYSTEM SET max_connections = "+strconv.Itoa(2*most)+" and restart the server, or use a pooler with pool_mode = session")
-		}
-		if most, now := number(4), number(5); now > most/2 {
-			found(true, r[5]+" of "+r[4]+" lock table entries are in use", "a full lock table fails acquisitions and other clients' statements",
-				"ALTER SYSTEM SET max_locks_per_transaction = "+strconv.Itoa(max(256, 4*number(9)))+" and restart the server")
-		}
-		if r[6] != "" && r[7] == "hidden" {
-			all = append(all, checkup.Unchecked("could not read whether a connected standby is synchronous", "without one, locks with a fencing token are unavailable", "run the check as a member of pg_monitor"))
-		}
-		if r[6] != "" && r[7] == "none" {
-			found(true, "synchronous_standby_names is "+strconv.Quote(r[6])+", and no such standby is connected", "commits wait for it, and so does each lock with a fencing token",
-				"start the standby; if you clear synchronous_standby_names instead, a failover can lose commits and set tokens back")
-		}
-		if ms := number(8); 0 < ms && ms < 1000 {
-			found(false, "statement_timeout is "+r[8]+" ms", "statements that wait for a lock time out", "give the locks their own role, so that other queries keep the limit, and as that role run: ALTER ROLE CURRENT_USER SET statement_timeout = 0")
-		}
+		status.check(&all)
 		proxy, err = detectPgpool(ctx, plainConn{c})
 		return err
 	})
@@ -92,16 +45,91 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		return all, err
 	}
 	if proxy.failsOver {
-		found(false, "Pgpool-II detaches the primary when a session is terminated",
+		all.add(false, "Pgpool-II detaches the primary when a session is terminated",
 			"Break is refused, and the locks of a broken connection may stay for one TTL", allowTermination)
 	}
 	if proxy.found && st.reachesStandby(ctx) {
-		found(true, "Pgpool-II sends the locks of some sessions to a standby", "those sessions are refused, so locks fail at random", routeToPrimary)
+		all.add(true, "Pgpool-II sends the locks of some sessions to a standby", "those sessions are refused, so locks fail at random", routeToPrimary)
 	}
 	return append(all, st.checkPrimaries(ctx)...), nil
 }
 
-// reachesStandby tries several sessions, since Pgpool-II chooses each one's server at random.
+type findingList []checkup.Finding
+
+func (l *findingList) add(grave bool, what, why, mend string) {
+	*l = append(*l, checkup.Finding{Grave: grave, What: what, Why: why, Mend: mend})
+}
+
+// serverStatus contains a server's settings and usage as text. A value is empty if the user may not read it.
+type serverStatus struct {
+	version, durableWAL, statementTimeout string
+	connections, maxConnections           string
+	locks, maxLocks, locksPerTransaction  string
+	standbyNames, standbys                string
+}
+
+// read queries each value, and adds a finding if the user may not read it.
+func (s *serverStatus) read(ctx context.Context, c *pgconn.PgConn, all *findingList) error {
+	questions := []struct {
+		answer     *string
+		about, sql string
+	}{
+		{&s.version, "the server's version", "current_setting('server_version_num')"},
+		{&s.durableWAL, "fsync", walIsDurable},
+		{&s.maxConnections, "max_connections", "current_setting('max_connections')"},
+		{&s.connections, "the number of connections", "count(datid) FROM pg_stat_activity"},
+		{&s.maxLocks, "the size of the lock table", "current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int)"},
+		{&s.locks, "the number of locks", locksInTable},
+		{&s.standbyNames, "synchronous_standby_names", "current_setting('synchronous_standby_names')"},
+		{&s.standbys, "the standbys", "CASE WHEN bool_or(sync_state <> 'async') THEN 'sync' WHEN bool_or(sync_state IS NULL) THEN 'hidden' ELSE 'none' END FROM pg_stat_replication"},
+		{&s.statementTimeout, "statement_timeout", "setting FROM pg_settings WHERE name = 'statement_timeout'"},
+		{&s.locksPerTransaction, "max_locks_per_transaction", "current_setting('max_locks_per_transaction')"},
+	}
+	for _, q := range questions {
+		switch rows, err := pgconnect.Query(ctx, c, "SELECT "+q.sql); {
+		case isCode(err, insufficientPrivilege):
+			*all = append(*all, checkup.Unchecked("could not read "+q.about, err.Error(), "grant that permission, or run the check as a user who has it"))
+		case err != nil:
+			return err
+		case len(rows) == 1:
+			*q.answer = rows[0][0]
+		}
+	}
+	return nil
+}
+
+// check adds a finding for each value that puts locks at risk.
+func (s *serverStatus) check(all *findingList) {
+	number := func(text string) int { n, _ := strconv.Atoi(text); return n }
+	if number(s.version) < 140000 {
+		all.add(false, "the server is older than version 14", "it has no idle_session_timeout, so a dead host's locks stay until TCP times out, which may take hours",
+			"upgrade it, or: ALTER SYSTEM SET tcp_keepalives_idle = 30; SELECT pg_reload_conf()")
+	}
+	if s.durableWAL == "f" {
+		all.add(true, "fsync is off", "after a crash fencing tokens can go backwards, and the storage may accept stale writes or refuse all writes", "ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()")
+	}
+	if limit := number(s.maxConnections); number(s.connections) > limit*8/10 {
+		all.add(true, s.connections+" of "+s.maxConnections+" connections are in use", "at the limit, clients can neither connect nor reconnect",
+			"ALTER SYSTEM SET max_connections = "+strconv.Itoa(2*limit)+" and restart the server, or use a pooler with pool_mode = session")
+	}
+	if limit := number(s.maxLocks); number(s.locks) > limit/2 {
+		all.add(true, s.locks+" of "+s.maxLocks+" lock table entries are in use", "a full lock table fails acquisitions and other clients' statements",
+			"ALTER SYSTEM SET max_locks_per_transaction = "+strconv.Itoa(max(256, 4*number(s.locksPerTransaction)))+" and restart the server")
+	}
+	if s.standbyNames != "" && s.standbys == "hidden" {
+		*all = append(*all, checkup.Unchecked("could not read whether a connected standby is synchronous", "without one, locks with a fencing token are unavailable", "run the check as a member of pg_monitor"))
+	}
+	if s.standbyNames != "" && s.standbys == "none" {
+		all.add(true, "synchronous_standby_names is "+strconv.Quote(s.standbyNames)+", and no such standby is connected", "commits wait for it, and so does each lock with a fencing token",
+			"start the standby; if you clear synchronous_standby_names instead, a failover can lose commits and set tokens back")
+	}
+	if ms := number(s.statementTimeout); 0 < ms && ms < 1000 {
+		all.add(false, "statement_timeout is "+s.statementTimeout+" ms", "statements that wait for a lock time out", "give the locks their own role, so that other queries keep the limit, and as that role run: ALTER ROLE CURRENT_USER SET statement_timeout = 0")
+	}
+}
+
+// reachesStandby reports whether Pgpool-II sends a session's locks to a standby. It tries several
+// sessions, since Pgpool-II chooses each session's server at random.
 func (st *store) reachesStandby(ctx context.Context) bool {
 	for range 20 {
 		s, err := st.connect(ctx, maxTTL)
@@ -116,7 +144,8 @@ func (st *store) reachesStandby(ctx context.Context) bool {
 // checkPrimaries connects to every address, and reports if several servers would grant locks.
 func (st *store) checkPrimaries(ctx context.Context) (all []checkup.Finding) {
 	primaries := make(map[string]string) // addresses by serverID
-	dialed, reached := make(map[string]bool), make(map[string]bool)
+	dialed := make(map[string]bool)
+	reached := make(map[string]bool)
 	o := queryOptions()
 	o.OnDial = func(addr string) { dialed[addr] = true }
 	o.OnLogin = func(addr string) { reached[addr] = true }

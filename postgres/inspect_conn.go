@@ -15,14 +15,14 @@ import (
 const (
 	// Reads at most this far apart share a connection.
 	maxReadPause = 3 * time.Second
-	// maxReaderAge limits how long they go on reading a server that is no longer the primary.
+	// maxReaderAge limits how long a connection is reused, since it may lead to a server that is no longer the primary.
 	maxReaderAge = 10 * time.Second
 	// maxReaders is the most connections for reads at a time.
 	maxReaders = 4
 )
 
-// reader has the connections of callers that poll pg_locks, such as leader.Watch. A login costs
-// the server a process, and PgBouncer's only thread about 10 ms. A single read keeps none.
+// reader pools connections for callers that poll pg_locks, such as leader.Watch. A login costs the
+// server a process, and PgBouncer's only thread about 10 ms. An isolated read closes its connection.
 type reader struct {
 	turns chan struct{} // a semaphore of maxReaders
 
@@ -47,7 +47,7 @@ func (st *store) read(ctx context.Context, sql string, params ...string) ([][]st
 	c, polls := st.reader.take()
 	if c != nil {
 		rows, err := st.readOn(ctx, c, polls, sql, params)
-		if err == nil || ctx.Err() != nil { // else the connection may have ended while it was idle
+		if err == nil || ctx.Err() != nil { // else the connection may have broken while it was idle
 			return rows, err
 		}
 	}
@@ -58,15 +58,15 @@ func (st *store) read(ctx context.Context, sql string, params ...string) ([][]st
 	return st.readOn(ctx, &readerConn{pg, driver.Now()}, polls, sql, params)
 }
 
-// readOn runs the query, and then closes c or keeps it for the next.
+// readOn runs the query, and then closes c or keeps it for the next read.
 func (st *store) readOn(ctx context.Context, c *readerConn, keep bool, sql string, params []string) ([][]string, error) {
 	rows, err := pgconnect.Query(ctx, c.PgConn, sql, params...)
 	left := min(maxReadPause, c.opened.Add(maxReaderAge).Left(driver.Now()))
 	if err != nil || !keep || left <= 0 {
-		_ = c.Close(context.WithoutCancel(ctx)) // it only asked
+		_ = c.Close(context.WithoutCancel(ctx)) // it holds no locks
 		return rows, classifyError(err)
 	}
-	idle := &readerConn{c.PgConn, c.opened} // a new value, which no earlier timer knows
+	idle := &readerConn{c.PgConn, c.opened} // a new pointer, so that an earlier read's timer does not close it
 	st.reader.put(idle)
 	st.bg.Go(func() {
 		select {
@@ -86,7 +86,8 @@ func (r *reader) take() (c *readerConn, polls bool) {
 	polls = !r.lastRead.IsZero() && now.Sub(r.lastRead) < maxReadPause
 	r.lastRead = now
 	if last := len(r.idle) - 1; last >= 0 {
-		c, r.idle = r.idle[last], r.idle[:last]
+		c = r.idle[last]
+		r.idle = r.idle[:last]
 	}
 	return c, polls
 }
@@ -105,6 +106,6 @@ func (r *reader) closeIfIdle(c *readerConn) {
 	}
 	r.mu.Unlock()
 	if i >= 0 {
-		_ = c.Close(context.Background()) // it only asked
+		_ = c.Close(context.Background()) // it holds no locks
 	}
 }

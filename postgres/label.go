@@ -16,41 +16,44 @@ import (
 // bytes of ASCII, belongs to the user, and all locks of the session share it.
 
 var (
-	// lockLabel locks the numbers $2 of as many whole labels as have room, and returns how many numbers
-	// those are. $3 has the position at which each label ends.
+	// lockLabel locks the numbers $2 of as many whole labels as fit into the lock table, and returns how
+	// many numbers it has locked. $3 lists the position in $2 at which each label ends.
 	//
-	// It never calls the first function. It names it so that it fails, and takes nothing, if
-	// unlockLabel would: that is part of a release, whose failure ends the session.
+	// It names pg_advisory_unlock_shared without calling it, so that it fails and locks nothing if that
+	// function is revoked. Otherwise unlockLabel would fail during a release, which ends the session.
 	lockLabel = &statement{"il_label", "SELECT (SELECT count(CASE WHEN n IS NULL THEN pg_advisory_unlock_shared" + labelPair +
 		" ELSE pg_try_advisory_lock_shared" + labelPair + " END) FROM unnest(($2::bigint[])[1:" +
 		"(SELECT max(e) FROM unnest($3::int[]) AS e WHERE e <= " + labelRoom + ")]) AS n)" + sessionGuard}
 
-	// unlockLabel returns no rows.
+	// unlockLabel unlocks the numbers $1. It returns no rows.
 	unlockLabel = &statement{"il_unlabel", "SELECT 1 FROM unnest($1::bigint[]) AS n WHERE pg_advisory_unlock_shared" + labelPair + " IS NULL"}
 )
 
 const (
 	labelPair = "((n >> 32)::int, (n << 32 >> 32)::int)"
-	// The pair as one number is a tag of the lock, then an index of 7 bits, then the four bytes.
+	// From its highest bit, a label number contains the lock's tag, a 7-bit index and four bytes of the label.
 	labelTagShift = 39
 	labelIndexes  = 1 << (labelTagShift - 32)
 	// maxLabelBatch limits the numbers in one statement. Sessions that publish at the same moment all
-	// see the same room, so each may exceed it by so many.
+	// see the same free space, so each may exceed labelRoom by this many entries.
 	maxLabelBatch = 2 * labelIndexes
 )
 
 const _ uint = 4*labelIndexes - label.MaxLen // the longest label fits
 
-// labelTag is negative, unlike liveness keys and the numbers that other programs usually choose.
+// labelTag returns the high bits that all label numbers of a lock share. It is negative, unlike liveness
+// keys and the numbers that other programs usually choose.
 func labelTag(key int64) int64 {
 	return (deriveKey("interlock label\x00", key) | -1<<63) >> labelTagShift
 }
 
+// labelNumbers encodes a claim's label as keys of advisory locks.
 func labelNumbers(key int64, c *driver.Claim) (numbers []int64) {
 	for chunk := range slices.Chunk(label.Encode(strconv.FormatInt(key, 10), c), 4) {
 		var data [4]byte
 		copy(data[:], chunk)
-		numbers = append(numbers, labelTag(key)<<labelTagShift|int64(len(numbers))<<32|int64(binary.BigEndian.Uint32(data[:])))
+		index := int64(len(numbers))
+		numbers = append(numbers, labelTag(key)<<labelTagShift|index<<32|int64(binary.BigEndian.Uint32(data[:])))
 	}
 	return numbers
 }
@@ -64,14 +67,15 @@ func decodeLabel(key int64, numbers []int64, e *driver.Entry) {
 	tag := labelTag(key)
 	for _, n := range numbers {
 		if n>>labelTagShift == tag {
-			binary.BigEndian.PutUint32(b[4*(n>>32&(labelIndexes-1)):], uint32(n))
+			index := n >> 32 & (labelIndexes - 1)
+			binary.BigEndian.PutUint32(b[4*index:], uint32(n))
 		}
 	}
 	label.Decode(strconv.FormatInt(key, 10), b[:], e)
 }
 
 // publishLabels shows the labels of the granted claims that ask for one. A failure does not affect
-// their locks. What is not sent now, or finds no room, is sent with the next renewal.
+// their locks. A label that is not sent now, or does not fit, is sent with the next renewal.
 func (s *session) publishLabels(ctx context.Context, claims []*driver.Claim) {
 	for {
 		labels, entries := s.unpublishedLabels(claims)
@@ -81,7 +85,7 @@ func (s *session) publishLabels(ctx context.Context, claims []*driver.Claim) {
 	}
 }
 
-// sendLabels reports whether the server has taken all labels.
+// sendLabels locks the numbers of labels in one statement, and reports whether all of them were locked.
 func (s *session) sendLabels(ctx context.Context, labels map[*claimState][]int64, entries int) bool {
 	var sent []*claimState
 	var numbers, ends []int64
@@ -90,8 +94,10 @@ func (s *session) sendLabels(ctx context.Context, labels map[*claimState][]int64
 		defer s.mu.Unlock()
 		for cs, own := range labels {
 			if cs.needsLabel() {
-				cs.published, cs.label = true, own
-				sent, numbers = append(sent, cs), append(numbers, own...)
+				cs.published = true
+				cs.label = own
+				sent = append(sent, cs)
+				numbers = append(numbers, own...)
 				ends = append(ends, int64(len(numbers)))
 			}
 		}
@@ -107,22 +113,25 @@ func (s *session) sendLabels(ctx context.Context, labels map[*claimState][]int64
 		defer s.mu.Unlock()
 		for i, cs := range sent {
 			switch {
-			case isUnusable(x.err):
+			case isUnusable(x.err): // a retry would fail too
 				cs.label = nil
-			case x.err == nil && ends[i] > int64(locked):
-				cs.published, cs.label = false, nil
+			case x.err == nil && ends[i] > int64(locked): // the label did not fit
+				cs.published = false
+				cs.label = nil
 			}
 		}
 	})
 	return err == nil && locked == len(numbers)
 }
 
-// unpublishedLabels returns the numbers of the next labels that are due, and how many they are.
+// unpublishedLabels returns the next batch of labels to publish, and how many lock table entries it needs.
 func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimState][]int64, entries int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range claims {
-		if !c.Publish || c.Others > 0 || c.Op == driver.Free || c.State != driver.Granted {
+		wantsLabel := c.Publish && c.Others == 0
+		holds := c.Op != driver.Free && c.State == driver.Granted
+		if !wantsLabel || !holds {
 			continue
 		}
 		if cs := c.Data.(*claimState); cs.needsLabel() {
@@ -140,7 +149,7 @@ func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimSt
 	return labels, entries
 }
 
-// needsLabel is for a claim that asks for one. s.mu is held.
+// needsLabel reports whether the claim holds its lock and has not published a label. s.mu is held.
 func (cs *claimState) needsLabel() bool { return cs.phase == claimHeld && !cs.published }
 
 var _ contract.LabelReporter = (*claimState)(nil)
@@ -152,8 +161,8 @@ func (cs *claimState) IsLabelMissing(c *driver.Claim) bool {
 	return c.Publish && cs.phase == claimHeld && cs.label == nil
 }
 
-// writeUnlockLabels follows the statements that unlock for states, so that no reader sees a
-// resigning leader without its label. s.mu is held.
+// writeUnlockLabels writes the statement that removes the labels of states. It must follow their unlock
+// statements, so that Inspect never sees a resigning leader without its label. s.mu is held.
 func (s *session) writeUnlockLabels(states []*claimState) {
 	var numbers []int64
 	for _, cs := range states {

@@ -13,17 +13,15 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/sqltx"
 )
 
-// InTx takes the lock of that name for the rest of a transaction, and waits for
-// it as long as ctx lasts. The lock excludes Lockers with the same Prefix (the
-// default, if it is empty) and other transactions, and ends with the transaction,
-// in one moment with what that did: for work in the same database it needs no
-// token.
+// InTx takes the lock of that name for the rest of a transaction, and waits for it until ctx
+// is done. The lock excludes other transactions and Lockers with the same Prefix (the default,
+// if prefix is empty). The commit or rollback frees it atomically, so work in the same database
+// needs no fencing token.
 //
-// Use it in READ COMMITTED transactions, as they are by default. The others see the data as
-// of their first statement, which was before the lock was free, and could thus sell what is
-// sold already. So InTx refuses them with ErrInvalid. (A SERIALIZABLE one would notice only
-// what other SERIALIZABLE ones did.) On a standby, whose locks nobody else sees, it returns
-// ErrUnsupported.
+// The transaction must be READ COMMITTED, which is the default. At a higher isolation level its
+// snapshot predates the grant and may miss the previous holder's writes, so InTx returns
+// ErrInvalid. (SERIALIZABLE detects conflicts only with other SERIALIZABLE transactions.) On a
+// standby, whose locks the primary does not see, it returns ErrUnsupported.
 //
 // If it returns an error, the transaction may have failed, or its connection may be
 // closed: roll it back. While it waits, it delays CREATE INDEX CONCURRENTLY.
@@ -73,21 +71,21 @@ func inTx(ctx context.Context, tx txConn, prefix, name string) error {
 	return nil
 }
 
-// The outcomes of a transaction's try, as numbers of rows. None is 0, which a driver that does
-// not count rows would report.
+// txTry reports its outcome as a row count. No outcome is 0, which a driver that does not count
+// rows would report.
 const (
-	txLocked = iota + 1
-	txFirst  // it has the queue's lock
-	txBehind
-	txOnStandby
-	txIsolated
+	txLocked    = iota + 1 // the transaction holds the lock
+	txFirst                // it holds the queue lock
+	txBehind               // another session holds the queue lock
+	txOnStandby            // the server is a standby
+	txIsolated             // the isolation level is above READ COMMITTED
 )
 
 // deadlockCheckInterval is how often a transaction blocks for so long that the server looks
 // for a deadlock.
 const deadlockCheckInterval = 5 * time.Second
 
-// txTry tries the queue's lock $1 and then the lock $2.
+// txTry tries the queue lock $1 and then the lock $2.
 var txTry = fmt.Sprintf(`SELECT FROM generate_series(1, CASE WHEN pg_is_in_recovery() THEN %d
 	WHEN current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN %d
 	WHEN NOT pg_try_advisory_xact_lock(($1)::bigint) THEN %d WHEN pg_try_advisory_xact_lock(($2)::bigint) THEN %d ELSE %d END)`,
@@ -96,7 +94,7 @@ var txTry = fmt.Sprintf(`SELECT FROM generate_series(1, CASE WHEN pg_is_in_recov
 // txBlock replaces lockMode.blockQuietly for a user who may not use PL/pgSQL.
 const txBlock = "SELECT pg_advisory_xact_lock(current_setting('interlock.key')::bigint), pg_sleep(0)"
 
-// txConfirm returns a row if the transaction has the lock $1, after the lock delay. A proxy may send
+// txConfirm returns a row if the transaction holds the lock $1, after the lock delay. A proxy may send
 // it to a standby, where the lock is always free.
 var txConfirm = "SELECT WHERE CASE WHEN pg_is_in_recovery() THEN false WHEN pg_try_advisory_xact_lock(($1)::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
 
@@ -115,51 +113,79 @@ func lockInTx(ctx context.Context, tx txConn, key int64, name string) error {
 	}
 }
 
-// waitInTx waits in slices, as a Locker does. It looks at the holder once one has timed out.
+// txWaiter is the state of a transaction that waits for a lock.
+type txWaiter struct {
+	tx            txConn
+	key           int64
+	seen          holderHistory
+	blockSQL      string         // the statement that blocks
+	deadlockCheck driver.Instant // when a slice must next outlast deadlock_timeout
+}
+
+// step blocks for one slice, and reports whether it acquired the lock that it waited for: the lock
+// itself if the transaction is first in line, and the queue lock otherwise. A savepoint keeps a
+// timeout from aborting the transaction.
+func (w *txWaiter) step(ctx context.Context, first bool) (acquired bool, err error) {
+	t := w.seen.nextSlice(first)
+	if !w.seen.looked {
+		t.align = 0 // a short wait needs no second slice
+	}
+	wanted := queueKey(w.key)
+	var livenessKeys []int64
+	var delay time.Duration
+	if first {
+		wanted = w.key
+		livenessKeys = w.seen.livenessKeys
+		delay = w.seen.delay()
+	}
+	limit := "$1"
+	if now := driver.Now(); w.deadlockCheck.Reached(now) {
+		limit = "(SELECT setting::int + $1::bigint FROM pg_settings WHERE name = 'deadlock_timeout')"
+		w.deadlockCheck = now.Add(deadlockCheckInterval)
+	}
+	rows, err := w.tx.exec(ctx,
+		txSQL("SAVEPOINT interlock"),
+		txSQL("SELECT set_config('interlock.lock_timeout', current_setting('lock_timeout'), true), set_config('interlock.key', ($3)::bigint::text, true), "+
+			setLockTimeout(limit, "$2"), t.limit.Milliseconds(), t.align.Milliseconds(), wanted),
+		txSQL(w.blockSQL),
+		txSQL("SELECT set_config('lock_timeout', current_setting('interlock.lock_timeout'), true)"),
+		txSQL("RELEASE SAVEPOINT interlock"),
+		txSQL(txConfirm, wanted, array(livenessKeys...), delay.Milliseconds()))
+	noPLpgSQL := w.blockSQL != txBlock && isCode(err, insufficientPrivilege, undefinedObject)
+	if noPLpgSQL || isCode(err, lockNotAvailable) {
+		w.blockSQL = txBlock
+		_, err = w.tx.exec(ctx, txSQL("ROLLBACK TO SAVEPOINT interlock"), txSQL("RELEASE SAVEPOINT interlock"))
+		return false, err
+	}
+	return rows != 0, err
+}
+
+// waitInTx waits in slices, as a Locker does (wait_queue.go). Once a slice has timed out, it looks up
+// the holders after each slice.
 func waitInTx(ctx context.Context, tx txConn, key int64, name string, first bool) error {
-	seen := holderHistory{began: driver.Now()}
-	deadlockCheck := seen.began.Add(time.Second)
-	block := exclusiveMode.blockQuietly.sql
+	began := driver.Now()
+	w := txWaiter{
+		tx: tx, key: key, seen: holderHistory{began: began},
+		blockSQL: exclusiveMode.blockQuietly.sql, deadlockCheck: began.Add(time.Second),
+	}
 	for {
-		t, wanted, livenessKeys, delay := seen.nextSlice(first), queueKey(key), array(), time.Duration(0)
-		if first {
-			wanted, livenessKeys, delay = key, array(seen.livenessKeys...), seen.delay()
-		}
-		if !seen.looked {
-			t.align = 0 // a short wait needs no second slice
-		}
-		limit := "$1"
-		if now := driver.Now(); deadlockCheck.Reached(now) {
-			limit = "(SELECT setting::int + $1::bigint FROM pg_settings WHERE name = 'deadlock_timeout')"
-			deadlockCheck = now.Add(deadlockCheckInterval)
-		}
-		got, err := tx.exec(ctx,
-			txSQL("SAVEPOINT interlock"),
-			txSQL("SELECT set_config('interlock.lock_timeout', current_setting('lock_timeout'), true), set_config('interlock.key', ($3)::bigint::text, true), "+
-				setLockTimeout(limit, "$2"), t.limit.Milliseconds(), t.align.Milliseconds(), wanted),
-			txSQL(block),
-			txSQL("SELECT set_config('lock_timeout', current_setting('interlock.lock_timeout'), true)"),
-			txSQL("RELEASE SAVEPOINT interlock"),
-			txSQL(txConfirm, wanted, livenessKeys, delay.Milliseconds()))
-		if noPLpgSQL := block != txBlock && isCode(err, "42501", "42704"); noPLpgSQL || isCode(err, "55P03") {
-			got, block = 0, txBlock
-			_, err = tx.exec(ctx, txSQL("ROLLBACK TO SAVEPOINT interlock"), txSQL("RELEASE SAVEPOINT interlock"))
-		}
-		behind, timedOut := !first, got == 0
-		if err != nil || first && !timedOut {
+		acquired, err := w.step(ctx, first)
+		holdsLock := first && acquired
+		if err != nil || holdsLock {
 			return err
 		}
-		first = first || !timedOut
+		behind := !first
+		first = first || acquired
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", ctx.Err(), &lock.HeldError{Name: name})
 		}
-		if timedOut || seen.looked {
+		if !acquired || w.seen.looked {
 			rows, err := tx.column(ctx, holders.sql, array(key))
 			if err != nil {
 				return err
 			}
-			seen.update(parseLockTable(rows), key, behind)
-			first = first || seen.isStalled()
+			w.seen.update(parseLockTable(rows), key, behind)
+			first = first || w.seen.isStalled()
 		}
 	}
 }
