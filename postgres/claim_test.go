@@ -319,3 +319,14 @@ func TestAllocations(t *testing.T) {
 		t.Errorf("Acquire and Release allocate %.0f times", got)
 	}
 }
+
+func TestAnswer_ServerEndedTheSession_IsNoGrant(t *testing.T) {
+	s := offlineSession(t)
+	cs := holderOn(s, 0)
+	s.stopAs(endedByServer, errClosed)
+	c := &driver.Claim{Op: driver.Take}
+	cs.answer(c, nil)
+	if c.State == driver.Granted {
+		t.Error("a lock that the server has freed is granted")
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -247,4 +248,40 @@ func TestDetectPgpool_OrdinaryUse_LogsNoError(t *testing.T) {
 		t.Errorf("the server has logged:\n%s", log)
 	}
 	must(t, breakHolder(t, pooler, pooler))
+}
+
+// fakePgpool is a querier behind a Pgpool-II, on whose primary a broken session still exists.
+type fakePgpool struct {
+	primaryFlag, standbyFlag string
+	terminated               bool
+}
+
+func (*fakePgpool) localAddr() net.Addr { return nil }
+
+func (p *fakePgpool) query(_ context.Context, sql string) (rows [][]string, _ error) {
+	switch {
+	case strings.Contains(sql, "pg_terminate_backend"):
+		p.terminated = true
+	case strings.Contains(sql, "pg_locks"):
+		rows = [][]string{{"1", "42"}}
+	case strings.HasPrefix(sql, "PGPOOL SHOW"):
+		rows = [][]string{{"backend_flag0", p.standbyFlag}, {"backend_flag1", p.primaryFlag}}
+	case sql == "SHOW pool_nodes":
+		rows = [][]string{{"0", "a", "5432", "up", "standby"}, {"1", "b", "5432", "up", "primary"}}
+	}
+	return rows, nil
+}
+
+func TestTerminate_PgpoolWouldFailOver_SparesTheBackend(t *testing.T) {
+	const detached, kept = "ALLOW_TO_FAILOVER", "DISALLOW_TO_FAILOVER"
+	for _, primary := range []string{detached, kept} {
+		for _, standby := range []string{detached, kept} {
+			proxy := &fakePgpool{primaryFlag: primary, standbyFlag: standby}
+			_, err := (&termination{dead: new(session)}).tryOn(t.Context(), proxy)
+			must(t, err)
+			if want := primary == kept; proxy.terminated != want {
+				t.Errorf("got %+v, want terminated: %v", *proxy, want)
+			}
+		}
+	}
 }

@@ -1,13 +1,17 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
@@ -192,4 +196,81 @@ func TestConnectTimeout_Long(t *testing.T) {
 	l, err := lock.Open(t.Context(), url+"&connect_timeout=60")
 	must(t, err)
 	must(t, l.Close())
+}
+
+func TestConfigure_SessionOfAnotherLocker_IsRefused(t *testing.T) {
+	t.Parallel()
+	ctx := expect.Context(t)
+	s, err := storeOn(t, databaseFor(t).URL(), Options{}).dialSession(ctx, time.Minute, "")
+	must(t, err)
+	defer s.pg.Close(ctx)
+	s.mark = "second"
+	if err := s.configure(ctx); !errors.Is(err, errPooler) {
+		t.Errorf("got %v, want %v", err, errPooler)
+	}
+}
+
+func TestConnect_BeforeTheFirstPing_TimeoutIsTheTTL(t *testing.T) {
+	t.Parallel()
+	s := sessionOn(t, databaseFor(t).URL())
+	if !s.caps.idleTimeout {
+		t.Skip("the server has no idle_session_timeout")
+	}
+	if got := s.setting(t, idleTimeoutSetting); got != "1min" {
+		t.Errorf("got %s, want 1min", got)
+	}
+}
+
+// The function imitates a pooler that resets the session after each transaction.
+func TestProbePooler_LockIsFreedEarly_IsRefused(t *testing.T) {
+	t.Parallel()
+	ctx := expect.Context(t)
+	url := databaseFor(t).URL() + "&search_path=public,pg_catalog"
+	execAll(t, poolOf(t, url), "CREATE FUNCTION pg_advisory_lock(bigint) RETURNS void LANGUAGE sql AS 'SELECT pg_advisory_xact_lock($1)'")
+	st := storeOn(t, url, Options{})
+	s, err := st.dialSession(ctx, time.Minute, "")
+	must(t, err)
+	defer s.pg.Close(ctx)
+	if _, _, err := st.probePooler(ctx, s); !errors.Is(err, errPooler) {
+		t.Errorf("got %v, want %v", err, errPooler)
+	}
+}
+
+// rewritingConn replaces a text in each request by a text of the same length.
+type rewritingConn struct {
+	net.Conn
+	from, to string
+}
+
+func (c rewritingConn) Write(p []byte) (int, error) {
+	return c.Conn.Write(bytes.ReplaceAll(p, []byte(c.from), []byte(c.to)))
+}
+
+func TestConnect_WeakerServerThanAtOpen_IsRefused(t *testing.T) {
+	t.Parallel()
+	url := databaseFor(t).URL()
+	for what, weaker := range map[string]rewritingConn{
+		"no fsync":        {from: "('fsync') = 'on'", to: "('fsync') = 'no'"},
+		"no idle timeout": {from: idleTimeoutSetting, to: strings.Repeat("x", len(idleTimeoutSetting))},
+	} {
+		t.Run(what, func(t *testing.T) {
+			var opened atomic.Bool
+			l := lockerWith(t, url, func(c *pgxpool.Config) {
+				c.ConnConfig.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+					if err != nil || !opened.Load() {
+						return conn, err
+					}
+					return rewritingConn{conn, weaker.from, weaker.to}, nil
+				}
+			})
+			if weaker.from == idleTimeoutSetting && l.Guarantees().Ends != lock.EndsClock {
+				t.Skip("the server has no idle_session_timeout")
+			}
+			opened.Store(true)
+			if _, err := l.Acquire(expect.Context(t), what); !errors.Is(err, lock.ErrUnsupported) {
+				t.Errorf("got %v, want ErrUnsupported", err)
+			}
+		})
+	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"strings"
 	"sync"
@@ -14,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -158,4 +161,41 @@ func (s *session) countBlocked() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.blocked)
+}
+
+// offlineSession returns a session without a server. Its requests are never answered.
+func offlineSession(t testing.TB) *session {
+	conn, _ := net.Pipe()
+	s := &session{
+		st: &store{o: Options{Prefix: defaultPrefix}, life: t.Context()}, ttl: time.Minute, confirmed: driver.Now(),
+		conn: conn, writer: io.Discard, locks: make(map[int64]*claimState),
+		sender: make(chan struct{}, 1), done: make(chan struct{}), terminated: make(chan struct{}),
+	}
+	s.out = s.newExchange()
+	return s
+}
+
+// holderOn records that an offline session holds the lock "n", and returns the holder.
+func holderOn(s *session, others int) *claimState {
+	cs := newClaimState(s, &driver.Claim{Name: "n", Others: others, Lost: func(error) {}})
+	cs.setPhase(claimHeld)
+	return cs
+}
+
+// waiterFor returns a waiter that is not running, with n writers of the lock "n".
+func waiterFor(s *session, n int) *waiter {
+	c := driver.Claim{Name: "n", TTL: s.ttl, Lost: func(error) {}}
+	w := &waiter{st: s.st, request: s.st.requestOf(&c), done: make(chan struct{})}
+	for range n {
+		w.entries = append(w.entries, &waitEntry{w: w, claim: c})
+	}
+	return w
+}
+
+// sessionOn returns the shared session of a new store.
+func sessionOn(t testing.TB, url string) *session {
+	t.Helper()
+	s, err := storeOn(t, url, Options{}).pool.enter(expect.Context(t), time.Minute)
+	must(t, err)
+	return s
 }

@@ -21,3 +21,15 @@ func TestHashIsTheServers(t *testing.T) {
 		}
 	}
 }
+
+func TestNewLivenessKey_AnyServerVersion_IsInTheFirstPartition(t *testing.T) {
+	const partitions = 16 // the server's NUM_LOCK_PARTITIONS
+	for range 50 {
+		key := newLivenessKey("5")
+		for _, kind := range []uint32{0x02_09_0002, 0x02_0a_0002} { // a LOCKTAG's method, type and fourth field
+			if got := hashOf([4]uint32{5, uint32(key >> 31), uint32(key & (1<<31 - 1)), kind}) % partitions; got != 0 {
+				t.Fatalf("key %d is in partition %d", key, got)
+			}
+		}
+	}
+}

@@ -184,3 +184,18 @@ func TestBatch_LabelsLeaveRoomInTheLockTable(t *testing.T) {
 		t.Errorf("%d entries of labels are left", n)
 	}
 }
+
+func TestBatch_OneNameIsHeld_GrantsOnlyTheOthers(t *testing.T) {
+	t.Parallel()
+	url := databaseFor(t).URL()
+	st := storeOn(t, url, Options{})
+	expect.Take(t, storeOn(t, url, Options{}), "1")
+	claims := batchOf(st, 3, func(*driver.Claim) {})
+	st.Do(expect.Context(t), claims)
+	for i, want := range []driver.State{driver.Granted, driver.Held, driver.Granted} {
+		if claims[i].State != want {
+			t.Fatalf("claim %d: got %+v, want state %d", i, claims[i].Answer, want)
+		}
+	}
+	doAll(t, st, driver.Free, claims, driver.Gone)
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -226,4 +227,29 @@ func TestAnyApplicationName(t *testing.T) {
 	}
 	must(t, mine.Release(t.Context()))
 	must(t, theirs.Release(t.Context()))
+}
+
+func TestStop_SeveralReaders_TellsEach(t *testing.T) {
+	s := offlineSession(t)
+	told := 0
+	for range 3 {
+		holderOn(s, driver.Any).lost = func(error) { told++ }
+	}
+	s.stopAs(endedByServer, errClosed)
+	if told != 3 {
+		t.Errorf("%d of 3 readers were told of their loss", told)
+	}
+}
+
+func TestClose_WaitersSessionHoldsALock_StaysOpen(t *testing.T) {
+	t.Parallel()
+	st := storeOn(t, databaseFor(t).URL(), Options{})
+	s := expect.Take(t, st, "n").Data.(*claimState).s
+	st.pool.mu.Lock()
+	s.role = roleGranted
+	st.pool.mu.Unlock()
+	st.pool.close()
+	if err := s.err(); err != nil {
+		t.Errorf("the lock was freed while its work may run: %v", err)
+	}
 }

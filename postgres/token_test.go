@@ -194,3 +194,49 @@ func TestCrowdedWaiterGetsNoUnsafeToken(t *testing.T) {
 		t.Errorf("granted with the token %d, which no standby has", c.Token)
 	}
 }
+
+// A token that is written before the lock is taken may be lower than the previous holder's.
+func TestToken_TryOrWait_IsWrittenUnderTheLock(t *testing.T) {
+	t.Parallel()
+	url := databaseFor(t).URL() + "&search_path=public,pg_catalog"
+	execAll(t, poolOf(t, url), `CREATE FUNCTION pg_logical_emit_message(bool, text, text) RETURNS pg_lsn LANGUAGE plpgsql AS $$ BEGIN
+		ASSERT EXISTS (SELECT FROM pg_locks l WHERE `+isLock(fmt.Sprintf("(%d)", lockKey(defaultPrefix, "n")))+`), 'token without the lock';
+		RETURN pg_catalog.pg_logical_emit_message($1, $2, $3); END $$`)
+	st := storeOn(t, url, Options{})
+	tries := longClaim(st, "n")
+	tries.Fenced = true
+	must(t, tries.Take(expect.Context(t)))
+	expect.Free(t, tries)
+
+	s := tries.Data.(*claimState).s
+	waits := attemptOn(t, s, true)
+	defer s.leave()
+	defer waits.end()
+	must(t, waits.quickStep())
+	_, _, err := parseToken(waits.answer)
+	must(t, err)
+}
+
+func TestAwaitTokens_Unconfirmed_WithdrawsTheGrant(t *testing.T) {
+	t.Parallel()
+	url := databaseFor(t).URL()
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	check := func(ctx context.Context, what string, commit *syncCommit) {
+		st := storeOn(t, url, Options{})
+		st.standby.mu.Lock()
+		st.standby.running = true // so that no real commit starts
+		st.standby.next = commit
+		st.standby.mu.Unlock()
+		c := expect.Take(t, st, what)
+		c.Data.(*claimState).standby = true
+		st.standby.awaitTokens(ctx, []*driver.Claim{&c.Claim})
+		if c.State == driver.Granted {
+			t.Errorf("%s: the grant stands", what)
+		}
+	}
+	check(canceled, "the call ends before the commit", new(syncCommit))
+	elsewhere := &syncCommit{done: make(chan struct{}), server: "a new primary"}
+	close(elsewhere.done)
+	check(expect.Context(t), "another server commits", elsewhere)
+}

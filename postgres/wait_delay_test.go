@@ -196,3 +196,19 @@ func TestQuickStep_SessionTimeout(t *testing.T) {
 		return confirmed && setting == "1min"
 	})
 }
+
+// A shared session cannot sleep for the lock delay.
+func TestBorrow_HoldersSessionEnded_LeavesTheLock(t *testing.T) {
+	t.Parallel()
+	s := sessionOn(t, databaseFor(t).URL())
+	a := attemptOn(t, s, false)
+	defer s.leave()
+	defer a.end()
+	a.borrowed = true
+	must(t, a.step(timeout{limit: slice})) // it becomes first in line
+	a.seen.livenessKeys = []int64{1}       // a holder whose session ends after that lookup
+	must(t, a.step(timeout{limit: slice}))
+	if a.acquired() {
+		t.Error("the lock was taken without the lock delay")
+	}
+}

@@ -61,3 +61,13 @@ func TestOlderWaitersRequeueFirst(t *testing.T) {
 		last = got.limit
 	}
 }
+
+// The remaining reader held the lock all along, so it has observed no lock delay.
+func TestUpdate_OneOfTwoReadersEnds_QueuedWaiterDelays(t *testing.T) {
+	var h holderHistory
+	h.update(lockTable{locks: map[int64]lockState{0: {held: true, livenessKeys: []int64{1, 2}}}, alive: map[int64]bool{1: true, 2: true}}, 0, true)
+	h.update(lockTable{locks: map[int64]lockState{0: {held: true, livenessKeys: []int64{2}}}, alive: map[int64]bool{2: true}}, 0, true)
+	if h.ended.IsZero() {
+		t.Error("the lock delay has not started")
+	}
+}

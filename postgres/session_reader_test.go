@@ -1,0 +1,34 @@
+package postgres
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// A pooler that has lost its server may answer with an error of its own.
+func TestFinish_Error_ConfirmsOnlyALockTimeout(t *testing.T) {
+	for code, want := range map[string]bool{lockNotAvailable: true, "08P01": false} {
+		s := offlineSession(t)
+		x := &exchange{guarded: true, sent: s.confirmed.Add(time.Second)}
+		x.err = &pgconn.PgError{Code: code}
+		s.pipeline = []*exchange{x}
+		must(t, s.finish(x))
+		if got := s.confirmed == x.sent; got != want {
+			t.Errorf("SQLSTATE %s confirms the session: got %v, want %v", code, got, want)
+		}
+	}
+}
+
+func TestCheckGuard_OnlyLastStatementIsMisrouted_Fails(t *testing.T) {
+	x := new(exchange)
+	x.reset([]*statement{opStatements[opTry].one, ping})
+	x.addRow([][]byte{[]byte("t")})
+	x.completeStatement()
+	x.completeStatement()
+	if err := offlineSession(t).checkGuard(x); !errors.Is(err, errPooler) {
+		t.Errorf("got %v, want %v", err, errPooler)
+	}
+}
