@@ -11,21 +11,21 @@ const (
 )
 
 // peerCount is the number of processes among which a list is divided. It follows the store's
-// number with a delay where that may be temporary, since each change moves names.
+// count, but delays a change that may be temporary, since each change moves names.
 type peerCount struct {
-	n           int       // 0 until the first count is accepted
-	first       time.Time // when that was
-	grew        time.Time // when n last rose
-	interrupted bool      // the store failed, and no count was accepted since
-	afterOutage delay     // peers that still count may yet have to take their locks again
+	n             int // 0 until the first count is accepted
+	firstAccepted time.Time
+	lastIncrease  time.Time // when n last rose
+	interrupted   bool      // the store failed, and no count was accepted since
+	afterOutage   delay     // gives the peers time to take their locks again
 
-	seen   int // the store's number
+	seen   int // the count that the store last reported
 	seenAt time.Time
 	stable time.Duration // for how long seen has not risen
-	waited time.Duration // for how long seen has not been n
+	waited time.Duration // for how long seen has differed from n
 }
 
-// observe takes the store's number, and reports whether n now equals it.
+// observe records the store's count, and reports whether n now equals it.
 func (c *peerCount) observe(seen int, now time.Time) bool {
 	passed := min(now.Sub(c.seenAt), pollInterval) // an outage does not count as waiting
 	if c.seen != c.n {
@@ -35,23 +35,27 @@ func (c *peerCount) observe(seen int, now time.Time) bool {
 	if seen > c.seen {
 		c.stable = 0
 	}
-	c.seen, c.seenAt = seen, now
+	c.seen = seen
+	c.seenAt = now
 	if !c.isReliable() {
 		return false
 	}
 	if c.n == 0 {
-		c.first = now
+		c.firstAccepted = now
 	}
 	if seen > c.n {
-		c.grew = now
+		c.lastIncrease = now
 	}
 	if c.interrupted && seen == c.n {
 		c.afterOutage.start(reconnectTimeout)
 	}
-	c.n, c.interrupted, c.waited = seen, false, 0
+	c.n = seen
+	c.interrupted = false
+	c.waited = 0
 	return true
 }
 
+// isReliable reports whether the store's count may be accepted.
 func (c *peerCount) isReliable() bool {
 	switch {
 	case c.n == 0:
@@ -63,7 +67,7 @@ func (c *peerCount) isReliable() bool {
 }
 
 // isRecovering reports whether a free lock may be one that a peer lost in an outage.
-func (c *peerCount) isRecovering() bool { return c.interrupted || c.afterOutage.lasts() }
+func (c *peerCount) isRecovering() bool { return c.interrupted || c.afterOutage.isActive() }
 
 // delay is a time during which a process leaves free names to others. It cannot be prolonged or
 // repeated at once, so that a stream of events leaves no name without a leader.
@@ -75,4 +79,4 @@ func (d *delay) start(length time.Duration) {
 	}
 }
 
-func (d *delay) lasts() bool { return time.Now().Before(d.until) }
+func (d *delay) isActive() bool { return time.Now().Before(d.until) }

@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	// Work keeps failing if it has failed so often in a row, and for so long.
+	// A name is given up once its work has failed giveUpFailures times in a row, and for giveUpAfter.
 	giveUpFailures = 3
 	giveUpAfter    = 5 * time.Second
 	// longestFailure is the longest call that counts as one of a series of failures, such as timeouts.
 	longestFailure = 2 * time.Minute
-	// A process avoids a name that it gave up for a time that grows between these.
+	// A process avoids a name that it gave up for a time that grows from minAvoid to maxAvoid.
 	minAvoid = time.Minute
 	maxAvoid = 10 * time.Minute
 )
 
 // health is the record of one worker's calls. The worker writes it, and the balancer reads it.
 type health struct {
-	mu        sync.Mutex
-	began     time.Time // of the running call, or zero
-	failures  int       // in a row
-	since     time.Time // the first of them
-	length    time.Duration
-	succeeded bool // the last call
+	mu           sync.Mutex
+	began        time.Time     // when the running call began, or zero
+	failures     int           // the number of consecutive failures
+	firstFailure time.Time     // when that series began
+	failedAfter  time.Duration // how long the last call ran, if it failed within longestFailure
+	succeeded    bool          // the last call succeeded
 }
 
 func (h *health) begin() {
@@ -40,24 +40,26 @@ func (h *health) end(failed bool) bool {
 	if !failed || h.isProvenLocked() {
 		h.failures = 0
 	}
-	h.began, h.length = time.Time{}, 0
+	h.began = time.Time{}
+	h.failedAfter = 0
 	h.succeeded = !failed
 	if !failed {
 		return false
 	}
 	if length < longestFailure {
-		h.length = length
+		h.failedAfter = length
 	}
-	if h.failures++; h.failures == 1 {
-		h.since = time.Now()
+	h.failures++
+	if h.failures == 1 {
+		h.firstFailure = time.Now()
 	}
-	return h.failures >= giveUpFailures && time.Since(h.since) >= giveUpAfter
+	return h.failures >= giveUpFailures && time.Since(h.firstFailure) >= giveUpAfter
 }
 
 // isProvenLocked reports whether the last call has succeeded, or the running one has lasted much
 // longer than the last that failed.
 func (h *health) isProvenLocked() bool {
-	runsLong := !h.began.IsZero() && time.Since(h.began) >= max(longestPause, 2*h.length)
+	runsLong := !h.began.IsZero() && time.Since(h.began) >= max(longestPause, 2*h.failedAfter)
 	return h.succeeded || runsLong
 }
 
@@ -69,12 +71,12 @@ func (h *health) state() (failures int, proven bool) {
 
 // failedNames is the state of rule 4: the names that this process gave up, and has not run since.
 type failedNames struct {
-	until map[string]time.Time // how long each is avoided
+	until map[string]time.Time // until when each name is avoided
 	growingPause
 }
 
 func (f *failedNames) add(name string) {
-	if !f.lasts() {
+	if !f.isActive() {
 		f.start(minAvoid, maxAvoid)
 	}
 	f.until[name] = time.Now().Add(f.length)
@@ -85,12 +87,12 @@ func (f *failedNames) avoids(name string) bool { return time.Now().Before(f.unti
 // reviewFailures tells the workers whether they may give up. A name that has come back stays for
 // as long as it is avoided, since no other process did better.
 func (b *balancer) reviewFailures() {
-	others := b.members.active.others() > 0 && !b.countFailed
+	hasPeers := b.members.active.others() > 0 && !b.countFailed
 	for name, w := range b.workers.byName {
 		if _, proven := w.health.state(); proven {
 			delete(b.failed.until, name)
 		}
-		w.mayGiveUp.Store(others && !b.failed.avoids(name))
+		w.mayGiveUp.Store(hasPeers && !b.failed.avoids(name))
 	}
 }
 
@@ -117,7 +119,9 @@ func (b *balancer) hasOnlyFailed() bool { return len(b.workers.byName) == 0 && b
 // failsEverything reports whether this process has names, and all of them have failed repeatedly.
 func (b *balancer) failsEverything() bool {
 	for name, w := range b.workers.byName {
-		if failures, proven := w.health.state(); proven || failures < 2 && !b.failed.avoids(name) {
+		failures, proven := w.health.state()
+		failedRepeatedly := failures >= 2 || b.failed.avoids(name)
+		if proven || !failedRepeatedly {
 			return false
 		}
 	}
@@ -138,6 +142,6 @@ func (p *growingPause) start(shortest, longest time.Duration) {
 	p.ends = time.Now().Add(p.length)
 }
 
-func (p *growingPause) lasts() bool { return time.Now().Before(p.ends) }
+func (p *growingPause) isActive() bool { return time.Now().Before(p.ends) }
 
 func (p *growingPause) end() { p.ends = time.Time{} }

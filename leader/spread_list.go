@@ -19,10 +19,13 @@ import (
 //
 // [Run] refuses this option.
 func NamesFrom(lists <-chan []string) Option {
-	return func(c *candidate) { c.lists, c.hasLists = lists, true }
+	return func(c *candidate) {
+		c.lists = lists
+		c.hasLists = true
+	}
 }
 
-// nameList has valid names, in order.
+// nameList is a sorted list of valid names.
 type nameList []string
 
 func newNameList(group string, names []string) (nameList, error) {
@@ -36,14 +39,14 @@ func newNameList(group string, names []string) (nameList, error) {
 		}
 	}
 	for _, suffix := range [...]string{"", activeSuffix, pausedSuffix, wantedSuffix, freedSuffix} {
-		if name := group + membersSuffix + suffix; list.has(name) {
+		if name := group + membersSuffix + suffix; list.contains(name) {
 			return nil, fmt.Errorf("%w: the name %.64q is reserved for counting the group's processes", lock.ErrInvalid, name)
 		}
 	}
 	return list, nil
 }
 
-func (l nameList) has(name string) bool {
+func (l nameList) contains(name string) bool {
 	_, found := slices.BinarySearch(l, name)
 	return found
 }
@@ -63,7 +66,8 @@ func forwardLists(ctx context.Context, group string, from <-chan []string, to ch
 			case err != nil:
 				log.ErrorContext(ctx, "leader: invalid list of names, keeping the previous one", "err", err)
 			default:
-				latest, pending = list, to
+				latest = list
+				pending = to
 			}
 		case pending <- latest:
 			pending = nil

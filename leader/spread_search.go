@@ -19,57 +19,63 @@ const (
 // search decides in which order and batches a process tries names. No store tells which names are
 // free, so a pass tries them all, in random order. After a change it does so at full speed.
 type search struct {
-	lost map[string]bool // names that this process had, which come first
+	lost map[string]bool // the names whose locks this process has lost; they are tried first
 
 	changesUntil time.Time // names may become free until then
 	covered      time.Time // when the last complete pass began
-	repeatAt     time.Time // of a fast pass, after a slow one has found a free name
-	due          time.Time // of the next fast batch
+	repeatAt     time.Time // when to begin a fast pass, after a slow pass has found a free name
+	due          time.Time // when the next batch of a fast pass is due
 	pause        backoff.Exponential
 
 	restarted, lastBatch, lastTake, lastPass time.Time
 
-	failures int // of batches since the restart
+	failures int // the number of failed batches since the restart
 	pass
 }
 
 // pass is one try of each name.
 type pass struct {
 	began        time.Time
-	queue        []string // the rest
+	queue        []string // the names that are not tried yet
 	tried, found int
-	lastFind     int  // tried, when a name was last found
+	lastFind     int  // the value of tried when a name was last found
 	failed       bool // a try has failed, so another pass must follow
 }
 
-// restart is for names that may have become free, or may do so within d.
+// restart searches at once for names that may have become free, or may do so within d.
 func (s *search) restart(d time.Duration) {
 	s.prolong(d)
-	s.restarted, s.due, s.failures = time.Now(), time.Now(), 0
+	s.restarted = time.Now()
+	s.due = time.Now()
+	s.failures = 0
 	s.tried, s.found, s.lastFind = 0, 0, 0
 	s.pause = backoff.Exponential{Min: minPassPause, Max: maxPassPause}
 }
 
+// prolong keeps the search fast for at least d. It abandons a slow pass.
 func (s *search) prolong(d time.Duration) {
 	if !s.isFast() {
-		s.queue, s.lastPass = nil, time.Time{}
+		s.queue = nil
+		s.lastPass = time.Time{}
 		s.pause.Reset()
 	}
 	s.changesUntil = later(s.changesUntil, time.Now().Add(d))
 }
 
-func (s *search) isRecent() bool { return time.Now().Before(s.changesUntil) }
+func (s *search) expectsChanges() bool { return time.Now().Before(s.changesUntil) }
 
+// isFast reports whether a name may have become free since the last complete pass began.
 func (s *search) isFast() bool { return !s.covered.After(s.changesUntil) }
 
 func (s *search) addLost(name string) {
 	if s.lost == nil {
 		s.lost = make(map[string]bool)
 	}
-	s.lost[name], s.queue = true, nil
+	s.lost[name] = true
+	s.queue = nil
 }
 
-// beginPass queues those of names that were lost, and then the others.
+// beginPass queues names in random order, with the lost names first.
 func (s *search) beginPass(names []string) {
 	var lost, others []string
 	for _, name := range shuffled(names) {
@@ -87,22 +93,26 @@ func (s *search) beginPass(names []string) {
 func (s *search) batch(missing, held int) []string {
 	n := max(minBatch, held/5)
 	if s.isFast() && missing > 0 {
-		n = max(missing, missing*min(maxBatch, s.tried/(2*s.found+1)), s.tried-s.lastFind)
+		triesPerName := min(maxBatch, s.tried/(2*s.found+1)) // about half of what a find has cost so far
+		n = max(missing, missing*triesPerName, s.tried-s.lastFind)
 	}
 	n = min(n, s.largestBatch(), len(s.queue))
 	batch := s.queue[:n]
-	s.queue, s.tried = s.queue[n:], s.tried+n
+	s.queue = s.queue[n:]
+	s.tried += n
 	return batch
 }
 
-// largestBatch shrinks after failures, since a store near a limit may still serve fewer.
+// largestBatch halves with each failure, since a store near a limit may still serve a smaller batch.
 func (s *search) largestBatch() int { return max(minBatch, maxBatch>>s.failures) }
 
-// record takes the result of a batch.
+// record stores the result of a batch, and schedules the next batch.
 func (s *search) record(taken int, failed bool) {
 	s.lastBatch = time.Now()
 	if taken > 0 { // more may follow
-		s.found, s.lastFind, s.lastTake = s.found+taken, s.tried, time.Now()
+		s.found += taken
+		s.lastFind = s.tried
+		s.lastTake = time.Now()
 		s.changesUntil = later(s.changesUntil, time.Now().Add(settleTime))
 		s.pause.Reset()
 	}
@@ -111,7 +121,8 @@ func (s *search) record(taken int, failed bool) {
 		s.failures++
 	}
 	if len(s.queue) == 0 {
-		s.lastPass, s.due = time.Now(), time.Now().Add(s.pause.Next())
+		s.lastPass = time.Now()
+		s.due = time.Now().Add(s.pause.Next())
 		if !s.failed {
 			s.covered = s.began
 		}

@@ -8,29 +8,30 @@ import (
 )
 
 const (
-	// reportShortAfter is how long a process asks in vain before it logs that.
+	// reportShortAfter is how long a process stays below its share before it logs a warning.
 	reportShortAfter = 15 * time.Second
-	// After names were not taken, those that still ask wait for a time that grows between these.
+	// If no peer takes a name that was handed over, hand-overs pause for a time within these limits.
 	minHandOverPause = time.Minute
 	maxHandOverPause = 10 * time.Minute
 )
 
-// shares is the state of rule 3.
+// shares is the state for evening out the shares: see rule 3 in spread_balance.go.
 type shares struct {
-	extraTried time.Time
-	shrank     time.Time // when the list did, unless it has grown since
+	extraTried  time.Time // when this process last tried the extra locks
+	lastRemoval time.Time // when the list last became shorter; zero if it has grown since
 
-	askAt    time.Time // zero unless this process is below its share
-	reported bool      // that it stays so
+	askAt          time.Time // when to begin asking for names; zero unless this process is below its share
+	shortageLogged bool      // the warning that it stays below its share was logged
 
-	handedOver map[string]bool // since a process last began to ask
-	handedAt   time.Time       // the first of them
-	refusal    growingPause    // begins when a name stays free after that
+	handedOver    map[string]bool // the names handed over since a peer last began to ask
+	firstHandOver time.Time       // when the first of these names was handed over
+	handOverPause growingPause    // begins when a name stays free after a hand-over
 }
 
-// hasShare reports whether this process is counted, and knows among how many.
+// hasShare reports whether this process is active, and knows the current number of processes.
 func (b *balancer) hasShare() bool {
-	return b.members.active.isHeld() && b.count.n > 0 && !b.countFailed && !b.isCountStale()
+	counted := b.members.active.isHeld() && b.count.n > 0
+	return counted && !b.countFailed && !b.isCountStale()
 }
 
 func (b *balancer) share() int {
@@ -43,7 +44,7 @@ func (b *balancer) share() int {
 // load is the number of names that count towards the share. Their work need not run.
 func (b *balancer) load() (n int) {
 	for name, w := range b.workers.byName {
-		if !w.stopped || b.names.has(name) {
+		if !w.stopped || b.names.contains(name) {
 			n++
 		}
 	}
@@ -57,21 +58,26 @@ func (b *balancer) load() (n int) {
 
 // missing is how many names this process takes as soon as it finds them.
 func (b *balancer) missing() int {
-	// If work fails everywhere, names return to where they were, and do not pile up on one process.
-	if !b.hasShare() || time.Since(b.announcedAt) < takeOnFailingHostAfter && b.failsEverything() {
+	if !b.hasShare() {
+		return 0
+	}
+	// If work fails everywhere, each name returns to its former process, so the shares stay even.
+	peerFreedNames := time.Since(b.announcedAt) < takeOnFailingHostAfter
+	if peerFreedNames && b.failsEverything() {
 		return 0
 	}
 	return max(0, b.share()-b.load())
 }
 
-// resize leaves the extra locks of a shorter list to those that have a name for one.
+// resize handles a change of the list, whose length was before. If the list became shorter, a process
+// below its share releases its extra lock, so that a peer can keep a name that it already runs.
 func (b *balancer) resize(ctx context.Context, before int) {
 	b.shares.extraTried = time.Time{}
 	switch {
 	case len(b.names) > before:
-		b.shares.shrank = time.Time{}
+		b.shares.lastRemoval = time.Time{}
 	case len(b.names) < before:
-		b.shares.shrank = time.Now()
+		b.shares.lastRemoval = time.Now()
 		if b.missing() > 0 {
 			b.members.limitExtra(ctx, 0)
 		}
@@ -83,7 +89,8 @@ func (b *balancer) balance(ctx context.Context) error {
 	if !b.hasShare() {
 		return nil
 	}
-	m, remainder := b.members, len(b.names)%b.count.n
+	m := b.members
+	remainder := len(b.names) % b.count.n
 	m.limitExtra(ctx, remainder)
 	asked, err := b.isAsked(ctx)
 	if err != nil {
@@ -104,56 +111,60 @@ func (b *balancer) balance(ctx context.Context) error {
 	return nil
 }
 
-// extraTries is how many extra locks to try now. Those go first that run a name of the remainder,
-// or had one before an outage.
+// extraTries returns how many extra locks to try now. A process has priority if it already runs more
+// names than its share, or has lost names in an outage.
 func (b *balancer) extraTries(remainder int, asked bool) int {
 	if b.members.extra != nil || remainder == 0 || b.load() < b.share() {
 		return 0
 	}
-	above, since := b.healthy() > b.share(), time.Since(b.shares.extraTried)
+	aboveShare := b.healthy() > b.share()
+	sinceTry := time.Since(b.shares.extraTried)
+	triedSinceCount := !b.shares.extraTried.Before(b.members.active.readAt)
 	unchanged := time.Since(later(b.groupChanged, b.listChanged))
 	switch {
-	case above && asked:
+	case aboveShare && asked:
 		return remainder
-	case since < pollInterval/2:
+	case sinceTry < pollInterval/2:
 		return 0
-	case above:
+	case aboveShare: // the delays below do not apply
 	case b.count.isRecovering():
 		if len(b.search.lost) > 0 {
 			return remainder
 		}
 		return 0
-	case time.Since(b.count.grew) < pollInterval+recountInterval || time.Since(b.shares.shrank) < settleTime:
-		return 0
-	case unchanged > settleTime && !b.shares.extraTried.Before(b.members.active.readAt):
+	case time.Since(b.count.lastIncrease) < pollInterval+recountInterval || time.Since(b.shares.lastRemoval) < settleTime:
+		return 0 // the shares have just shrunk, so the peers above their share go first
+	case unchanged > settleTime && triedSinceCount:
 		return 0 // a peer with a newer count may have released one
 	}
 	switch {
-	case unchanged < b.searchTime() || b.search.isRecent():
+	case unchanged < b.searchTime() || b.search.expectsChanges():
 		return remainder
-	case since >= idleInterval:
+	case sinceTry >= idleInterval:
 		return 1
 	}
 	return 0
 }
 
-// isAsked reports whether this process has names to spare, and another may take them. It reads once
-// for each count.
+// isAsked reports whether this process is above its share, and a peer asks for names. It reads the
+// wanted lock at most once for each count.
 func (b *balancer) isAsked(ctx context.Context) (bool, error) {
 	m := b.members
-	if len(b.workers.running()) <= b.share() || b.count.isRecovering() || !m.wanted.readAt.Before(m.active.readAt) {
+	aboveShare := len(b.workers.running()) > b.share()
+	readSinceCount := !m.wanted.readAt.Before(m.active.readAt)
+	if !aboveShare || b.count.isRecovering() || readSinceCount {
 		return false, nil
 	}
 	askers, err := m.read(ctx, &m.wanted)
 	if askers.joined > 0 {
 		b.shares.handedOver = nil
-		b.shares.refusal.end()
+		b.shares.handOverPause.end()
 	}
-	return err == nil && m.wanted.others() > 0 && !b.shares.refusal.lasts(), err
+	return err == nil && m.wanted.others() > 0 && !b.shares.handOverPause.isActive(), err
 }
 
-// handOver stops the work above the share: first what fails, then the newest, and last what no other
-// process has wanted.
+// handOver stops the workers above the share: first failing workers, then the newest, and last the
+// workers whose names no peer has wanted.
 func (b *balancer) handOver() {
 	all := b.workers.running()
 	if len(all) <= b.share() {
@@ -170,7 +181,8 @@ func (b *balancer) handOver() {
 	}
 	slices.SortFunc(all, func(v, w *worker) int { return cmp.Or(rank[v]-rank[w], v.number-w.number) })
 	if b.shares.handedOver == nil {
-		b.shares.handedOver, b.shares.handedAt = make(map[string]bool), time.Now()
+		b.shares.handedOver = make(map[string]bool)
+		b.shares.firstHandOver = time.Now()
 	}
 	for _, w := range all[b.share():] {
 		b.shares.handedOver[w.name] = true
@@ -178,13 +190,15 @@ func (b *balancer) handOver() {
 	}
 }
 
-// noteLeftOver is for a name that this process took only because no other did. Those that ask may
-// be dead, or have another list.
+// noteLeftOver records that this process took a name only because no peer did. After a hand-over it
+// pauses further hand-overs, because the peers that ask may be dead, or use a different list.
 func (b *balancer) noteLeftOver(ctx context.Context, name string) {
 	b.workers.byName[name].leftOver = true
-	// Just after the first hand-over, the name was seen free before that, and has not stayed so.
-	if s := &b.shares; s.handedOver != nil && time.Since(s.handedAt) >= takeFreeAfter && !s.refusal.lasts() {
-		s.refusal.start(minHandOverPause, maxHandOverPause)
+	s := &b.shares
+	// A name that is taken sooner was found free before the first hand-over, and so proves nothing.
+	handOverIgnored := s.handedOver != nil && time.Since(s.firstHandOver) >= takeFreeAfter
+	if handOverIgnored && !s.handOverPause.isActive() {
+		s.handOverPause.start(minHandOverPause, maxHandOverPause)
 		if s.handedOver[name] {
 			b.log.WarnContext(ctx, "leader: no other process took a name, so it runs here again", "name", name)
 		}
@@ -195,10 +209,11 @@ func (b *balancer) noteLeftOver(ctx context.Context, name string) {
 func (b *balancer) asks(ctx context.Context) bool {
 	s := &b.shares
 	if b.missing() == 0 || b.count.isRecovering() {
-		if b.hasShare() && time.Since(b.admission.entered) > pollInterval {
+		if b.hasShare() && time.Since(b.admission.activated) > pollInterval {
 			b.admission.firstShareUntil = time.Time{}
 		}
-		s.askAt, s.reported = time.Time{}, false
+		s.askAt = time.Time{}
+		s.shortageLogged = false
 		return false
 	}
 	if s.askAt.IsZero() {
@@ -208,8 +223,8 @@ func (b *balancer) asks(ctx context.Context) bool {
 		}
 	}
 	asked := time.Since(s.askAt)
-	if asked > reportShortAfter && !s.reported {
-		s.reported = true
+	if asked > reportShortAfter && !s.shortageLogged {
+		s.shortageLogged = true
 		b.log.WarnContext(ctx, "leader: fewer names than this process's share are free: another group, an older version or a dead process may hold them",
 			"names", b.load(), "share", b.share())
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-// How long a process that is not below its share leaves a free name to others. The one that is most
-// likely to run it comes first.
+// How long a process that is not below its share leaves a free name to others. The process that is
+// most likely to run it successfully waits least.
 const (
 	takeFreeAfter          = 2500 * time.Millisecond
 	takeBackAfter          = 4 * time.Second // a name that it has handed over
@@ -26,17 +26,19 @@ const (
 
 // freeNames is the state of rule 2: the names that were free when this process last knew.
 type freeNames struct {
-	due     map[string]time.Time // when to take each whatever the share
-	misses  int                  // tries since one of them was last free
-	retryAt time.Time            // after an error
+	due     map[string]time.Time // when to take each name, even above the share
+	misses  int                  // the number of tries since one of these names was last taken
+	retryAt time.Time            // when to try again after an error
 }
 
-// noteFree sets when to take name whatever the share: later, if another process is the better place.
+// noteFree schedules when to take a free name even above the share. The delay is longer if a peer is
+// better suited to run it.
 func (b *balancer) noteFree(name string, handedOver bool) {
 	if _, known := b.free.due[name]; known {
 		return
 	}
-	after, failedMargin := takeFreeAfter, min(b.passInterval()-maxPassPause, longestPause)
+	after := takeFreeAfter
+	failedMargin := min(b.passInterval()-maxPassPause, longestPause)
 	switch {
 	case b.failed.avoids(name):
 		after = takeFailedAfter + failedMargin
@@ -47,7 +49,7 @@ func (b *balancer) noteFree(name string, handedOver bool) {
 		after = takeOnFailingHostAfter + failedMargin
 	case !b.hasShare():
 		after = takeUncountedAfter
-	case b.count.first.Sub(b.admission.started) >= maxDelay && time.Since(b.count.first) < startDelay:
+	case b.count.firstAccepted.Sub(b.admission.started) >= maxDelay && time.Since(b.count.firstAccepted) < startDelay:
 		after = maxDelay // processes keep starting, and the later ones are still counting
 	}
 	b.free.due[name] = time.Now().Add(after + time.Duration(len(b.names))*searchTimePerName)
@@ -60,32 +62,33 @@ func (b *balancer) passInterval() time.Duration {
 
 // take tries one batch of names, if one is due. It returns when to call it again.
 func (b *balancer) take(ctx context.Context) (time.Time, error) {
-	missing, next := b.missing(), b.countDue
+	missing := b.missing()
+	next := b.countDue
 	switch {
-	case b.countFailed && !b.members.all.isHeld(): // it cannot lock either
+	case b.countFailed && !b.members.all.isHeld(): // acquiring a name would fail too
 		return next, nil
 	case b.countFailed: // nothing else tells this process that another has died
 		b.search.prolong(0)
 	case b.count.isRecovering() || b.isCountStale():
 		return b.takeLost(ctx, missing)
-	case b.hasShare() && missing == 0 || !b.search.isFast():
+	case b.hasShare() && missing == 0, !b.search.isFast():
 		b.search.lost = nil
 	}
 	if time.Now().Before(b.free.retryAt) {
 		return b.takeFound(ctx, missing)
 	}
-	var overdue, others []string
+	var overdue, withinShare []string
 	for name, due := range b.free.due {
 		next = earlier(next, due)
 		if missing > 0 && !b.failed.avoids(name) {
-			others = append(others, name)
+			withinShare = append(withinShare, name)
 		} else if !time.Now().Before(due) {
 			overdue = append(overdue, name)
 		}
 	}
 	switch {
-	case len(others) > 0:
-		_, err := b.takeKnown(ctx, others, missing)
+	case len(withinShare) > 0:
+		_, err := b.takeKnown(ctx, withinShare, missing)
 		return time.Now(), err
 	case len(overdue) > 0:
 		taken, err := b.takeKnown(ctx, overdue, len(overdue))
@@ -103,7 +106,8 @@ func (b *balancer) takeKnown(ctx context.Context, names []string, limit int) ([]
 	slices.Sort(names) // so that the simulator's seed decides the order
 	names = shuffled(names)[:min(len(names), limit+b.free.misses, b.search.largestBatch())]
 	taken, err := b.try(ctx, names, limit)
-	if b.free.misses += len(names); len(taken) > 0 || len(b.free.due) == 0 {
+	b.free.misses += len(names)
+	if len(taken) > 0 || len(b.free.due) == 0 {
 		b.free.misses = 0
 	}
 	if err != nil {
@@ -113,7 +117,8 @@ func (b *balancer) takeKnown(ctx context.Context, names []string, limit int) ([]
 	return taken, err
 }
 
-// takeLost is for the time after an outage, in which other free names are left to those that had them.
+// takeLost tries only the names that this process has lost. After an outage, other free names are
+// left to their former leaders.
 func (b *balancer) takeLost(ctx context.Context, missing int) (time.Time, error) {
 	s := &b.search
 	s.restart(b.searchTime())
@@ -136,38 +141,44 @@ func (b *balancer) takeFound(ctx context.Context, missing int) (time.Time, error
 		s.repeatAt = time.Time{}
 		s.restart(0)
 	}
-	var due time.Time
-	switch {
-	case !s.isFast() && b.hasShare() && len(b.workers.running()) < b.share():
-		due = s.lastBatch.Add(pollInterval)
-	case !s.isFast():
-		due = s.lastBatch.Add(idleInterval)
-	case missing > 0:
-		due = s.due
-	case len(s.queue) > 0: // those that are still below their share go first
-		due = later(s.due, s.lastTake.Add(time.Duration(len(b.names))*searchTimePerName))
-	case !s.began.Before(s.restarted): // it only looks for names that become free late
-		due = later(s.due, s.lastPass.Add(b.passInterval()+maxPassPause))
-	default:
-		due = later(s.due, s.lastPass.Add(b.passInterval()))
-	}
-	if time.Now().Before(due) {
+	if due := b.nextBatchAt(missing); time.Now().Before(due) {
 		return due, nil
 	}
 	if len(s.queue) == 0 {
 		s.beginPass(b.untaken(b.names))
 	}
-	taken, err := b.try(ctx, b.untaken(s.batch(missing, len(b.workers.byName))), missing)
+	batch := s.batch(missing, len(b.workers.byName))
+	taken, err := b.try(ctx, b.untaken(batch), missing)
 	s.record(len(taken), err != nil)
 	return time.Now(), err
 }
 
-// untaken returns those of names that a pass should try. Trying a free name again would hide it
+// nextBatchAt returns when the next batch of the search is due.
+func (b *balancer) nextBatchAt(missing int) time.Time {
+	s := &b.search
+	switch {
+	case !s.isFast() && b.hasShare() && len(b.workers.running()) < b.share():
+		return s.lastBatch.Add(pollInterval)
+	case !s.isFast():
+		return s.lastBatch.Add(idleInterval)
+	case missing > 0:
+		return s.due
+	case len(s.queue) > 0: // the peers that are still below their share go first
+		return later(s.due, s.lastTake.Add(time.Duration(len(b.names))*searchTimePerName))
+	case !s.began.Before(s.restarted): // a repeated pass only looks for names that become free late
+		return later(s.due, s.lastPass.Add(b.passInterval()+maxPassPause))
+	default:
+		return later(s.due, s.lastPass.Add(b.passInterval()))
+	}
+}
+
+// untaken returns the names that a pass should try. Trying a free name again would hide it
 // from a process that needs it.
 func (b *balancer) untaken(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, known := b.free.due[name]
-		return b.workers.byName[name] != nil || !b.names.has(name) || known && !b.search.lost[name] && !b.failed.avoids(name)
+		leftToPeers := known && !b.search.lost[name] && !b.failed.avoids(name)
+		return b.workers.byName[name] != nil || !b.names.contains(name) || leftToPeers
 	})
 }
 
@@ -175,9 +186,12 @@ func (b *balancer) untaken(names []string) []string {
 func (b *balancer) try(ctx context.Context, names []string, limit int) (taken []string, failure error) {
 	b.workers.try(ctx, names, len(b.names) <= maxLabelled, func(name string, err error) (start bool) {
 		due, known := b.free.due[name]
+		overdue := known && !time.Now().Before(due)
+		eligible := overdue || !b.failed.avoids(name)
 		switch {
-		case err == nil && len(taken) < limit && (known && !time.Now().Before(due) || !b.failed.avoids(name)):
-			taken, start = append(taken, name), true
+		case err == nil && len(taken) < limit && eligible:
+			taken = append(taken, name)
+			start = true
 			delete(b.search.lost, name)
 			delete(b.free.due, name)
 		case err == nil && !b.search.isFast(): // its holder may have died, and still be counted
@@ -187,7 +201,7 @@ func (b *balancer) try(ctx context.Context, names []string, limit int) (taken []
 		case errors.Is(err, lock.ErrHeld):
 			delete(b.free.due, name)
 		default:
-			failure = worse(failure, err)
+			failure = worstError(failure, err)
 		}
 		return start && ctx.Err() == nil
 	})

@@ -39,7 +39,7 @@ const (
 func Watch(ctx context.Context, l lock.Locker, name string) iter.Seq2[*lock.Entry, error] {
 	return func(yield func(*lock.Entry, error) bool) {
 		if ctx == nil {
-			yield(Of(ctx, l, name)) // the error for that
+			yield(Of(ctx, l, name)) // Of returns the error for a nil Context
 			return
 		}
 		ctx, cancel := context.WithCancel(ctx)
@@ -59,19 +59,14 @@ func Watch(ctx context.Context, l lock.Locker, name string) iter.Seq2[*lock.Entr
 				yield(nil, err)
 				return
 			}
-			interval := pollInterval
-			if err == nil && changes.watching.Load() {
-				interval = watchedPollInterval
-			}
-			if e != nil && e.Left > 0 {
-				interval = min(interval, e.Left+expiryMargin)
-			}
-			due := time.After(interval)
+			watching := err == nil && changes.watching.Load()
+			due := time.After(pollDelay(e, watching))
 			if e != nil && e.Lost {
 				e = nil
 			}
 			if now := observe(e, err); now != last {
-				if last = now; !yield(e, err) {
+				last = now
+				if !yield(e, err) {
 					return
 				}
 			}
@@ -85,7 +80,19 @@ func Watch(ctx context.Context, l lock.Locker, name string) iter.Seq2[*lock.Entr
 	}
 }
 
-// observation is the part of a read whose change Watch reports. The zero value equals no read.
+// pollDelay returns how long Watch waits for a notification before it reads again. leader may be nil.
+func pollDelay(leader *lock.Entry, watching bool) time.Duration {
+	interval := pollInterval
+	if watching {
+		interval = watchedPollInterval
+	}
+	if leader != nil && leader.Left > 0 {
+		interval = min(interval, leader.Left+expiryMargin)
+	}
+	return interval
+}
+
+// observation is the part of a read whose change Watch reports. No read yields the zero value.
 type observation struct {
 	answered, failed bool
 	id, owner        string
@@ -98,7 +105,7 @@ func observe(e *lock.Entry, err error) observation {
 	return observation{answered: true, id: e.ID, owner: e.Owner}
 }
 
-// notifier passes on a store's reports of changes.
+// notifier forwards a store's change notifications.
 type notifier struct {
 	changed  chan struct{}
 	watching atomic.Bool // the store's watch is in place
