@@ -20,15 +20,15 @@ const (
 // levelLifetime is how long levels are kept after the last slow call. A name may never be sent again.
 const levelLifetime = time.Minute
 
-// backlog has the requests that wait for a call to one server.
+// backlog contains the requests that wait for a call to one server.
 type backlog struct {
-	size     [levels]int
+	size     [levels]int          // the maximum size of a batch
 	urgent   [levels]queue        // releases and renewals
 	takes    [levels]queue        // acquisitions, which go after them
-	renewals [levels]renewalQueue // which join urgent one batch at a time
+	renewals [levels]renewalQueue // renewals move from here to urgent, one batch at a time
 	turn     int                  // the level of the last batch
 
-	level      map[string]int // of the names above levelFull
+	level      map[string]int // the level of each name that is above levelFull
 	lastSplit  time.Time
 	lastAnswer time.Time
 	lastAsked  time.Time // when the call of lastAnswer began
@@ -37,12 +37,13 @@ type backlog struct {
 func newBacklog(batch int, sameName bool) backlog {
 	q := backlog{size: [levels]int{batch, int(math.Ceil(math.Sqrt(float64(batch)))), 1}}
 	for level := range levels {
-		q.urgent[level].sameName, q.takes[level].sameName = sameName, sameName
+		q.urgent[level].sameName = sameName
+		q.takes[level].sameName = sameName
 	}
 	return q
 }
 
-// levelOf also sets r.name.
+// levelOf returns the level of the request's name. It also sets r.name.
 func (q *backlog) levelOf(r *Request) int {
 	if q.level != nil && time.Since(q.lastSplit) > levelLifetime {
 		q.level = nil
@@ -53,7 +54,8 @@ func (q *backlog) levelOf(r *Request) int {
 
 func (q *backlog) push(r *Request) {
 	level := q.levelOf(r)
-	if r.queue = &q.urgent[level]; r.Claim.Op == driver.Take {
+	r.queue = &q.urgent[level]
+	if r.Claim.Op == driver.Take {
 		r.queue = &q.takes[level]
 	}
 	r.queue.push(r)
@@ -68,20 +70,22 @@ func (q *backlog) len() int {
 }
 
 // nextBatch removes the first requests of one level. The levels take turns. The backlog must
-// not be empty, and one has room for one request. The batch is empty if all its renewals were dropped.
-// See renewalQueue.admit for exclusive and delay.
-func (q *backlog) nextBatch(one []*Request, exclusive int, delay func() time.Duration) []*Request {
-	for q.turn = (q.turn + 1) % levels; q.lenAt(q.turn) == 0; {
+// not be empty. It reuses batch, which has capacity for one request, if that is enough. The result is
+// empty if all its renewals were dropped. See renewalQueue.admit for exclusive and delay.
+func (q *backlog) nextBatch(batch []*Request, exclusive int, delay func() time.Duration) []*Request {
+	q.turn = (q.turn + 1) % levels
+	for q.lenAt(q.turn) == 0 {
 		q.turn = (q.turn + 1) % levels
 	}
-	batch, size := one, q.size[q.turn]
+	size := q.size[q.turn]
 	if renewals := &q.renewals[q.turn]; len(renewals.all) > 0 {
 		renewals.admit(&q.urgent[q.turn], size, cmp.Or(exclusive, size), delay())
 	}
 	if n := min(q.urgent[q.turn].len+q.takes[q.turn].len, size); n > 1 {
 		batch = make([]*Request, 0, n)
 	}
-	return q.takes[q.turn].fill(q.urgent[q.turn].fill(batch))
+	batch = q.urgent[q.turn].fill(batch)
+	return q.takes[q.turn].fill(batch)
 }
 
 // completed resets the level of the names that got an answer, and splits the rest of a call
@@ -98,26 +102,30 @@ func (q *backlog) completed(batch []*Request, began time.Time, timedOut bool) {
 		}
 	}
 	if answered {
-		q.lastAnswer, q.lastAsked = time.Now(), began
+		q.lastAnswer = time.Now()
+		q.lastAsked = began
 	}
 	q.split(unanswered, began)
 }
 
 // split raises the level of the names in a slow call. If the server has answered nothing since
-// that began, it may be down, and smaller batches would only delay the recovery. Then only a few
+// the call began, it may be down, and smaller batches would only delay the recovery. Then only a few
 // calls' worth of names are split, which is enough to find out.
 func (q *backlog) split(batch []*Request, began time.Time) {
 	if len(batch) < 2 {
 		return
 	}
-	level, few := levelSingle, q.size[levelReduced]
-	if len(batch) > few {
+	reducedSize := q.size[levelReduced]
+	level := levelSingle
+	if len(batch) > reducedSize {
 		level = levelReduced
 	}
-	if q.lastAnswer.Before(began) && len(q.level) > few*q.size[level] {
+	mayBeDown := q.lastAnswer.Before(began)
+	if mayBeDown && len(q.level) > reducedSize*q.size[level] {
 		return
 	}
-	if q.lastSplit = time.Now(); q.level == nil {
+	q.lastSplit = time.Now()
+	if q.level == nil {
 		q.level = make(map[string]int)
 	}
 	for _, r := range batch {

@@ -1,7 +1,7 @@
 // Package batcher sends claims to a store, with few calls at a time. Callers that have to wait
 // share the next call, so many callers cost the store and the network as little as a few.
 //
-// One server's or one name's trouble stays there. Each server has its own queues and limits
+// A slow server or a slow name does not delay the others. Each server has its own queues and limits
 // (lane.go), and the names of a slow call are sent in smaller batches next time (backlog.go).
 // Renewals that have to wait go in the order of their deadlines (renewals.go).
 package batcher
@@ -17,43 +17,43 @@ import (
 	"github.com/interlock-go/lock/internal/contract"
 )
 
-// ErrStuck says that a call did not return although its time was over.
+// ErrStuck says that a call did not return after its timeout.
 var ErrStuck = fmt.Errorf("%w: client call did not return after its timeout", driver.ErrUnavailable)
 
 // Batcher sends claims to one store. Its methods may be called from many goroutines at once.
 type Batcher struct {
 	common  *lane            // for names without a known server
-	sharded contract.Sharded // nil if the store is not
+	sharded contract.Sharded // nil unless the store implements it
 	newLane func() *lane
 	lanes   sync.Map // *lane by the key of its server
 
-	multiStep     contract.MultiStep // nil if the store is not
+	multiStep     contract.MultiStep // nil unless the store implements it
 	multiStepLane *lane
 }
 
 // Request is one claim on its way to the store and back.
 type Request struct {
 	Claim   driver.Claim
-	Timeout time.Duration       // how long its call may last. Of several in one call, the longest counts
+	Timeout time.Duration       // how long its call may last. A batch uses the longest of its timeouts
 	OnDone  func(*driver.Claim) // for Send: called once, with Claim and its Answer. It must not block. See watch for calls that are stuck
 	Owner   any                 // for Do: passed to orphan if the caller has left
-	Values  ctxvalues.Source    // for a call that has no other claim. Do attaches its ctx
+	Values  ctxvalues.Source    // the Context values of a call with only this claim. Do attaches its ctx
 
-	left             bool       // the caller no longer waits; guarded by lane.mu
+	abandoned        bool       // the caller no longer waits; guarded by lane.mu
 	queued           bool       // it waits for a call; guarded by lane.mu, as are the links
 	queue            *queue     // where it waits
-	name             string     // of Claim, which only the store may read during a call
+	name             string     // a copy of Claim.Name, since only the store may read Claim during a call
 	next, nextOfName *Request   // see queue
 	done             chan error // nil for Send
-	first            inlineCall // memory for DoInline, which is usually called once
+	firstInline      inlineCall // memory for DoInline, which is usually called once
 }
 
 // Limit bounds the calls in flight to one server.
 type Limit struct {
-	Calls    int // not counting slow ones
-	WithSlow int // no call begins beside slow ones if there are this many in all
+	Calls    int // the maximum number of calls that are not slow
+	WithSlow int // the total number of calls up to which slow calls are replaced
 
-	exclusive int // renewals of exclusive locks in one call; 0 for a full batch
+	exclusive int // the maximum number of renewals of exclusive locks in one call; 0 for a full batch
 }
 
 // New returns a Batcher. It works until life ends. See Do for orphan.
@@ -62,7 +62,8 @@ func New(life context.Context, store driver.Store, t driver.Traits, limit Limit,
 	b.common = b.newLane()
 	b.sharded, _ = store.(contract.Sharded)
 	if m, ok := store.(contract.MultiStep); ok {
-		b.multiStep, b.multiStepLane = m, b.newLane()
+		b.multiStep = m
+		b.multiStepLane = b.newLane()
 	}
 	return b
 }

@@ -80,6 +80,28 @@ func TestCallersShareCalls(t *testing.T) {
 	})
 }
 
+// Mutual exclusion on etcd rests on this. On a Prompt store the first caller makes an inline call.
+func TestDo_SameNameUnset_NoCallRepeatsAName(t *testing.T) {
+	inlineAndBatched(t, func(t *testing.T, traits driver.Traits) {
+		traits.Batch = 8
+		b := batcher.New(t.Context(), &slow{}, traits, batcher.Limit{Calls: 1, WithSlow: 1}, nil)
+		var callers sync.WaitGroup
+		for _, op := range []driver.Op{driver.Take, driver.Take, driver.Free, driver.Free} {
+			for _, others := range []int{0, driver.Any} {
+				callers.Go(func() {
+					r := request(op, "n")
+					r.Claim.Others = others
+					if err := b.Do(t.Context(), t.Context(), r); err != nil || r.Claim.Err != nil {
+						t.Errorf("got %v and %v, want no error", err, r.Claim.Err)
+					}
+				})
+				synctest.Wait()
+			}
+		}
+		callers.Wait()
+	})
+}
+
 // A call that went to a dead connection takes nobody else's turn.
 func TestSlowCallsHoldUpNobody(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

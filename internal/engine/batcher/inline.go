@@ -8,28 +8,34 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
+// doInline implements Batcher.DoInline. The call contains only r's claim, so it cannot repeat a name.
 func (b *lane) doInline(ctx, quit context.Context, r *Request) bool {
 	defer b.inline.Add(-1)
-	if b.inline.Add(1) > b.most || b.busy.Load() {
+	if b.inline.Add(1) > b.maxInline || b.busy.Load() {
 		return false
 	}
-	call, c := &r.first, &r.Claim
-	if call.quit != nil {
+	c := &r.Claim
+	call := &r.firstInline
+	if call.quit != nil { // the store may still refer to the Context of the earlier call
 		call = new(inlineCall)
 	}
-	call.Context, call.quit, call.end, call.claims[0] = ctx, quit, time.Now().Add(r.Timeout), c
-	defer call.over()
-	c.Sent, c.Answer = driver.Now(), driver.Answer{}
+	call.Context = ctx
+	call.quit = quit
+	call.end = time.Now().Add(r.Timeout)
+	call.claims[0] = c
+	defer call.finish()
+	c.Sent = driver.Now()
+	c.Answer = driver.Answer{}
 	b.store.Do(call, call.claims[:])
 	if c.State == driver.Unknown {
-		settle(ctx)
+		awaitDeadline(ctx)
 	}
 	return true
 }
 
-// settle waits for the end of a ctx whose Deadline has just passed: a client that watches
+// awaitDeadline waits for the end of a ctx whose Deadline has just passed: a client that watches
 // the Deadline may return a moment before ctx ends.
-func settle(ctx context.Context) {
+func awaitDeadline(ctx context.Context) {
 	if d, ok := ctx.Deadline(); ok && time.Until(d) < time.Millisecond {
 		select {
 		case <-ctx.Done():
@@ -38,8 +44,8 @@ func settle(ctx context.Context) {
 	}
 }
 
-// inlineCall is a call that its caller makes by itself. It is also the call's Context, which
-// ends with the caller's ctx, with quit, or when its time is over. A Context of package
+// inlineCall is a call on the caller's goroutine. It is also the call's Context, which is
+// done when the caller's ctx or quit is done, or the call times out. A Context of package
 // context costs more than the rest of the call, so it is made only if the store calls Done.
 type inlineCall struct {
 	context.Context
@@ -49,7 +55,7 @@ type inlineCall struct {
 	claims [1]*driver.Claim
 
 	mu       sync.Mutex
-	full     context.Context
+	full     context.Context // nil until Done or finish is called
 	cancel   context.CancelFunc
 	returned bool // the caller may reuse its Context: see package ctxvalues
 }
@@ -83,7 +89,8 @@ func (c *inlineCall) Done() <-chan struct{} {
 	if c.full == nil {
 		full, cancel := context.WithDeadline(c.Context, c.end)
 		stop := context.AfterFunc(c.quit, cancel)
-		c.full, c.cancel = full, func() { stop(); cancel() }
+		c.full = full
+		c.cancel = func() { stop(); cancel() }
 	}
 	return c.full.Done()
 }
@@ -101,19 +108,19 @@ func (c *inlineCall) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// over ends the Context when the call has returned.
-func (c *inlineCall) over() {
+// finish cancels the Context when the call has returned.
+func (c *inlineCall) finish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.returned = true
 	if c.full == nil {
-		c.full = ended
+		c.full = canceledContext
 	} else {
 		c.cancel()
 	}
 }
 
-var ended = func() context.Context {
+var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx

@@ -25,30 +25,30 @@ const (
 	// singleCallSlowAge replaces slowCallAge if Limit.Calls is 1, so that a caller does not wait
 	// long for somebody else's call to a distant server.
 	singleCallSlowAge = 20 * time.Millisecond
-	// grace is how long a call may last after its context has ended.
-	grace = time.Second
+	// stuckAfter is how long after its timeout a call counts as stuck.
+	stuckAfter = time.Second
 	// replyGrace is how much longer a caller waits for an answer after its ctx has ended:
-	// the answer may say who has the lock.
+	// the answer may say who holds the lock.
 	replyGrace = 50 * time.Millisecond
 )
 
-// lane has the queues and the calls of one server.
+// lane contains the queues and the calls of one server.
 type lane struct {
-	store    driver.Store
-	batches  bool // a call may have several claims
-	limit    Limit
-	maxCalls int // of a Pipelined store, or 0
-	slow     time.Duration
-	orphan   func(owner any)
-	life     context.Context
-	workers  *workerpool.Pool[*call]
-	most     int64        // how many callers may make their calls by themselves at a time
-	inline   atomic.Int64 // how many do so now
-	busy     atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
-	behind   atomic.Bool  // renewals wait for a Limited store, although it answers
-	yieldsTo *lane        // of the renewals, or nil
-	sent     atomic.Int64 // counts the requests that were queued
-	dones    sync.Pool    // channels for Do. Each lane has its own: one from a synctest bubble must stay in it
+	store     driver.Store
+	batches   bool // a call may have several claims
+	limit     Limit
+	maxCalls  int           // MaxCalls of a Pipelined store, or 0
+	slowAge   time.Duration // slowCallAge or singleCallSlowAge
+	orphan    func(owner any)
+	life      context.Context
+	workers   *workerpool.Pool[*call]
+	maxInline int64        // the maximum number of concurrent inline calls
+	inline    atomic.Int64 // the number of inline calls in flight
+	busy      atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
+	behind    atomic.Bool  // renewals wait for a Limited store, although it answers
+	yieldsTo  *lane        // the lane of the renewals, which has priority while it is behind; or nil
+	sent      atomic.Int64 // counts the requests that were queued
+	dones     sync.Pool    // channels for Do. Each lane has its own: one from a synctest bubble must stay in it
 
 	mu        sync.Mutex
 	waiting   backlog       // requests that wait for a call
@@ -56,33 +56,33 @@ type lane struct {
 	gathering int           // workers in gather; each begins calls when it is done
 	watching  bool          // a timer will look for stuck calls
 	rtt       rtt.Estimator // how long calls take until the store answers
-	bounds    []deadline    // Contexts of the latest calls
+	deadlines []deadline    // Contexts of the latest calls
 }
 
 // deadline is a Context that calls share if they begin soon after each other: to make one
 // for each call would cost too much.
 type deadline struct {
 	context.Context
-	within time.Duration
-	since  time.Time
+	timeout time.Duration
+	since   time.Time
 }
 
 func newLane(life context.Context, store driver.Store, t driver.Traits, limit Limit, orphan func(owner any)) *lane {
 	b := &lane{
-		store: store, batches: t.Batch > 1, limit: limit, slow: slowCallAge, orphan: orphan, life: life,
+		store: store, batches: t.Batch > 1, limit: limit, slowAge: slowCallAge, orphan: orphan, life: life,
 		waiting: newBacklog(max(t.Batch, 1), t.SameName),
 		dones:   sync.Pool{New: func() any { return make(chan error, 1) }},
 	}
 	b.rtt.PeakDecay = 2
 	b.workers = workerpool.New(life, b.work)
 	if t.Prompt {
-		b.most = int64(limit.Calls)
+		b.maxInline = int64(limit.Calls)
 	}
 	if p, ok := store.(contract.Pipelined); ok && !b.isLimited() {
 		b.maxCalls = p.MaxCalls()
 	}
 	if limit.Calls == 1 {
-		b.slow = singleCallSlowAge
+		b.slowAge = singleCallSlowAge
 	}
 	return b
 }
@@ -137,7 +137,7 @@ func (b *lane) do(ctx, quit context.Context, r *Request) error {
 	return err
 }
 
-// leave gives up a request. It returns false if the request has its answer already.
+// leave abandons a request. It returns false if the request has its answer already.
 func (b *lane) leave(r *Request) bool {
 	b.mu.Lock()
 	if r.queued {
@@ -147,10 +147,10 @@ func (b *lane) leave(r *Request) bool {
 		return true
 	}
 	defer b.mu.Unlock()
-	if r.left || len(r.done) > 0 {
+	if r.abandoned || len(r.done) > 0 {
 		return false
 	}
-	r.left = true
+	r.abandoned = true
 	return true
 }
 
@@ -162,7 +162,7 @@ type call struct {
 	began    time.Time
 	end      time.Time // ctx ends by then
 	split    bool      // it is slow, and its names were passed to backlog.split
-	renews   bool      // its claims are renewals; the store has them, so nobody else may read them
+	renews   bool      // its claims are renewals; only the store may read the claims during the call
 	alone    struct {  // memory for a call with one request, as most are
 		request [1]*Request
 		claim   [1]*driver.Claim
@@ -187,16 +187,19 @@ func (b *lane) hasCapacity() bool {
 	case len(b.inFlight) >= b.limit.WithSlow:
 		return false
 	}
-	now, prompt, slow := time.Now(), 0, b.slow
-	if b.limit.Calls > 1 || b.most > 0 { // a prompt store's one call has a session, where more would only queue
-		slow = b.slowAfter(slow)
+	now := time.Now()
+	slowAge := b.slowAge
+	// A Prompt store that allows one call uses one session, in which further calls would only queue.
+	if b.limit.Calls > 1 || b.maxInline > 0 {
+		slowAge = b.slowAfter(slowAge)
 	}
+	recent := 0
 	for _, c := range b.inFlight {
-		if now.Sub(b.lastProgress(c)) < slow {
-			prompt++
+		if now.Sub(b.lastProgress(c)) < slowAge {
+			recent++
 		}
 	}
-	return prompt < b.limit.Calls
+	return recent < b.limit.Calls
 }
 
 // slowAfter returns the age from which a call is slow for this server. b.mu is held.
@@ -212,23 +215,26 @@ func (b *lane) slowAfter(least time.Duration) time.Duration {
 func (b *lane) nextBatch() *call {
 	for b.waiting.len() > 0 && b.hasCapacity() {
 		c := new(call)
-		if c.requests = b.waiting.nextBatch(c.alone.request[:0], b.limit.exclusive, b.busyDelay); len(c.requests) > 0 {
+		c.requests = b.waiting.nextBatch(c.alone.request[:0], b.limit.exclusive, b.busyDelay)
+		if len(c.requests) > 0 {
 			b.startBatch(c)
 			return c
 		}
 	}
-	b.behind.Store(b.isLimited() && b.waiting.len() > 0 && time.Since(b.waiting.lastAnswer) < b.slowAfter(slowCallAge))
+	renewalsWait := b.isLimited() && b.waiting.len() > 0
+	b.behind.Store(renewalsWait && time.Since(b.waiting.lastAnswer) < b.slowAfter(slowCallAge))
 	return nil
 }
 
 // startBatch gives a call its Context, and counts it as under way. b.mu is held.
 func (b *lane) startBatch(c *call) {
-	within := time.Duration(0)
+	timeout := time.Duration(0)
 	for _, r := range c.requests {
-		within = max(within, r.Timeout)
+		timeout = max(timeout, r.Timeout)
 	}
-	c.began, c.renews = time.Now(), c.requests[0].Claim.Op == driver.Renew
-	c.ctx, c.end = b.bound(c.began, within)
+	c.began = time.Now()
+	c.renews = c.requests[0].Claim.Op == driver.Renew
+	c.ctx, c.end = b.sharedContext(c.began, timeout)
 	if len(c.requests) == 1 {
 		c.alone.ctx = ctxvalues.Context{Context: c.ctx, Source: &c.requests[0].Values}
 		c.ctx = &c.alone.ctx
@@ -237,70 +243,61 @@ func (b *lane) startBatch(c *call) {
 	b.busy.Store(true)
 	if !b.watching {
 		b.watching = true
-		time.AfterFunc(b.slow, b.watch)
+		time.AfterFunc(b.slowAge, b.watch)
 	}
 }
 
-// bound returns a Context that ends after within, or up to a quarter of that later, and the
-// latest time of its end. b.mu is held.
-func (b *lane) bound(now time.Time, within time.Duration) (context.Context, time.Time) {
-	for i := 0; i < len(b.bounds); i++ {
-		d := b.bounds[i]
+// sharedContext returns a Context that expires after timeout, or up to a quarter of it later, and
+// the time at which it expires. b.mu is held.
+func (b *lane) sharedContext(now time.Time, timeout time.Duration) (context.Context, time.Time) {
+	for i := 0; i < len(b.deadlines); i++ {
+		d := b.deadlines[i]
 		switch {
-		case now.Sub(d.since) > d.within/4:
-			b.bounds = slices.Delete(b.bounds, i, i+1)
+		case now.Sub(d.since) > d.timeout/4:
+			b.deadlines = slices.Delete(b.deadlines, i, i+1)
 			i--
-		case d.within == within:
-			return d.Context, d.since.Add(within + within/4)
+		case d.timeout == timeout:
+			return d.Context, d.since.Add(timeout + timeout/4)
 		}
 	}
-	ctx, cancel := context.WithTimeout(b.life, within+within/4)
+	ctx, cancel := context.WithTimeout(b.life, timeout+timeout/4)
 	context.AfterFunc(ctx, cancel)
-	b.bounds = append(b.bounds, deadline{ctx, within, now})
-	return ctx, now.Add(within + within/4)
+	b.deadlines = append(b.deadlines, deadline{ctx, timeout, now})
+	return ctx, now.Add(timeout + timeout/4)
 }
 
-// work makes c, and then other calls as long as there are any. If c is nil, it gathers the first.
+// work sends c, and then further calls while requests wait. If c is nil, it gathers the first call.
 func (b *lane) work(c *call) {
 	if c == nil {
 		c = b.gather(b.sent.Load() + int64(b.waiting.size[levelFull]))
 	}
 	for c != nil {
 		c.claims = slices.Grow(c.alone.claim[:0], len(c.requests))
-		now := driver.Now() // trust counts from here, so not after the call has begun
+		now := driver.Now() // trust counts from here, so it must precede the call
 		for _, r := range c.requests {
-			r.Claim.Sent, r.Claim.Answer = now, driver.Answer{}
+			r.Claim.Sent = now
+			r.Claim.Answer = driver.Answer{}
 			c.claims = append(c.claims, &r.Claim)
 		}
 		b.store.Do(c.ctx, c.claims)
-		c = b.next(c)
+		c = b.complete(c)
 	}
 }
 
-// next hands out the answers of c, and returns the next call for the same goroutine, or nil.
-func (b *lane) next(c *call) *call {
+// complete delivers the answers of c, and returns the next call for the same goroutine, or nil.
+func (b *lane) complete(c *call) *call {
 	b.mu.Lock()
-	if !slices.ContainsFunc(c.claims, func(c *driver.Claim) bool { return c.State == driver.Unknown || c.Err != nil }) {
+	failed := func(c *driver.Claim) bool { return c.State == driver.Unknown || c.Err != nil }
+	if !slices.ContainsFunc(c.claims, failed) {
 		b.rtt.Observe(time.Since(c.began))
 	}
 	b.waiting.completed(c.requests, c.began, c.ctx.Err() != nil)
-	gathers, allBack := len(c.requests) > 1 && !c.renews, b.sent.Load()+int64(len(c.requests))
+	gathers := len(c.requests) > 1 && !c.renews
+	enough := b.sent.Load() + int64(len(c.requests)) // one further request from each caller
 	if gathers {
 		b.gathering++
 	}
-	var orphans []any
-	completed := c.requests[:0]
-	for _, r := range c.requests {
-		switch {
-		case r.left && r.done != nil:
-			orphans = append(orphans, r.Owner)
-		case r.left: // a renewal, and OnDone was told that it is stuck
-		case r.done != nil:
-			r.done <- nil // from now on its caller may use r again
-		default:
-			completed = append(completed, r)
-		}
-	}
+	completed, orphans := c.wakeCallers()
 	b.retire(c)
 	b.mu.Unlock()
 	for _, r := range completed {
@@ -310,7 +307,7 @@ func (b *lane) next(c *call) *call {
 		b.orphan(o)
 	}
 	if gathers {
-		return b.gather(allBack)
+		return b.gather(enough)
 	}
 	if b.batches {
 		runtime.Gosched() // the caller may have a claim for the next call
@@ -321,6 +318,24 @@ func (b *lane) next(c *call) *call {
 		return nil
 	}
 	return b.nextCall()
+}
+
+// wakeCallers wakes the callers that wait in Do. It returns the requests whose OnDone must be called,
+// and the owners of the abandoned requests. It overwrites c.requests. lane.mu is held.
+func (c *call) wakeCallers() (completed []*Request, orphans []any) {
+	completed = c.requests[:0]
+	for _, r := range c.requests {
+		switch {
+		case r.abandoned && r.done != nil:
+			orphans = append(orphans, r.Owner)
+		case r.abandoned: // a renewal whose OnDone has received ErrStuck
+		case r.done != nil:
+			r.done <- nil // from now on its caller may use r again
+		default:
+			completed = append(completed, r)
+		}
+	}
+	return completed, orphans
 }
 
 // nextCall returns a call for this worker, or nil, and starts further ones. b.mu is held.
@@ -340,26 +355,27 @@ func (b *lane) retire(c *call) {
 	}
 }
 
-// watch starts calls in place of slow ones. It also gives up stuck calls, whose time is
-// over: others get their place, and their callers get ErrStuck. So does OnDone of a renewal,
-// with a Claim that the store does not use, since another renewal may be sent meanwhile. Other
-// claims complete when the store is done with them: no other call may have their Data before.
+// watch starts calls in place of slow calls, and abandons stuck calls. A caller of Do then gets
+// ErrStuck. So does OnDone of a renewal, with a separate Claim, because renewals may overlap. Any
+// other request completes only when the store returns, because no second call may use its Data.
 func (b *lane) watch() {
-	var told []*Request
+	var stuck []*Request
 	b.mu.Lock()
 	for _, c := range slices.Clone(b.inFlight) {
 		if !c.split && time.Since(b.lastProgress(c)) >= b.slowAfter(slowCallAge) {
 			c.split = true // now, since a renewal is repeated before its call has timed out
 			b.waiting.split(c.requests, c.began)
 		}
-		if time.Since(c.end) < grace {
+		if time.Since(c.end) < stuckAfter {
 			continue
 		}
 		b.retire(c)
 		for _, r := range c.requests {
-			if !r.left && len(r.done) == 0 && (r.done != nil || c.renews) {
-				r.left = true
-				told = append(told, r)
+			awaited := !r.abandoned && len(r.done) == 0
+			mayFailEarly := r.done != nil || c.renews
+			if awaited && mayFailEarly {
+				r.abandoned = true
+				stuck = append(stuck, r)
 			}
 		}
 	}
@@ -367,10 +383,10 @@ func (b *lane) watch() {
 	b.watching = len(b.inFlight) > 0
 	b.busy.Store(b.watching)
 	if b.watching {
-		time.AfterFunc(b.slow, b.watch)
+		time.AfterFunc(b.slowAge, b.watch)
 	}
 	b.mu.Unlock()
-	for _, r := range told {
+	for _, r := range stuck {
 		if r.done != nil {
 			r.done <- ErrStuck
 		} else {

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// callSpacing is the part of the round trip for which a Pipelined store gets Limit.Calls calls.
+	// A Pipelined store gets Limit.Calls concurrent calls for each callSpacing of its round-trip time.
 	callSpacing = 500 * time.Microsecond
 	// idleYields is how often gather yields without a new request before it gives up.
 	idleYields = 32
@@ -15,10 +15,9 @@ const (
 	releaseShare = 2
 )
 
-// canPipeline reports whether a call may begin beyond Limit.Calls. The shortest recent call stands
-// for the network, since longer ones also waited at the server. The server never gets more claims
-// at a time than in Limit.Calls full batches, and one more batch, unless many releases wait.
-// b.mu is held.
+// canPipeline reports whether a call may begin beyond Limit.Calls. The shortest recent call is taken
+// as the network's round-trip time, since longer calls also waited at the server. Unless many releases
+// wait, the claims in flight exceed Limit.Calls full batches by at most one batch. b.mu is held.
 func (b *lane) canPipeline() bool {
 	if len(b.inFlight) >= b.maxCalls || len(b.inFlight) >= b.limit.Calls*int(b.rtt.Min()/callSpacing) {
 		return false
@@ -33,17 +32,19 @@ func (b *lane) canPipeline() bool {
 // gather waits a moment for more requests, until b.sent reaches enough, and returns the next call or
 // nil. So the callers of a batch share a call again: otherwise each of the first to return would
 // take a call, and the rest would wait a round trip. It yields instead of sleeping, because a timer
-// takes a millisecond. The caller has raised b.gathering.
+// takes a millisecond. The caller has incremented b.gathering.
 func (b *lane) gather(enough int64) *call {
 	deadline := time.Now().Add(b.rtt.Min() / 4)
-	for seen, idle := b.sent.Load(), 0; idle < idleYields; idle++ {
+	seen := b.sent.Load()
+	for idle := 0; idle < idleYields; idle++ {
 		runtime.Gosched()
 		sent := b.sent.Load()
 		if sent >= enough || time.Now().After(deadline) {
 			break
 		}
 		if sent != seen {
-			seen, idle = sent, 0
+			seen = sent
+			idle = 0
 		}
 	}
 	b.mu.Lock()

@@ -3,8 +3,13 @@ package batcher
 // queue is a FIFO of requests, in which every operation takes amortized constant time for
 // each request that it returns.
 //
-// A batch may have only one request of a name. So only the first of each name is in the list;
-// the others hang on it, and join the list one at a time.
+// Unless the store sets Traits.SameName, a batch contains at most one request for each name. Mutual
+// exclusion on etcd rests on this rule: a batch is one transaction there, which checks all conditions
+// before it writes, so two claims of one name would both find the lock free. Separate calls for one
+// name may overlap, and an inline call contains only one claim.
+//
+// push and fill enforce the rule. Only the first request of each name is in the list. Later requests
+// are chained to it by nextOfName, and join the list one at a time.
 type queue struct {
 	sameName   bool // a batch may repeat a name: every request is in the list
 	head, tail *Request
@@ -13,7 +18,8 @@ type queue struct {
 }
 
 func (q *queue) push(r *Request) {
-	r.queued, r.nextOfName = true, nil
+	r.queued = true
+	r.nextOfName = nil
 	q.len++
 	if !q.sameName {
 		if q.lastOfName == nil {
@@ -29,6 +35,7 @@ func (q *queue) push(r *Request) {
 	q.link(r)
 }
 
+// link appends r to the list.
 func (q *queue) link(r *Request) {
 	if q.head == nil {
 		q.head = r
@@ -41,29 +48,24 @@ func (q *queue) link(r *Request) {
 // remove makes fill skip r, which must not be pushed again.
 func (q *queue) remove(r *Request) {
 	r.queued = false
-	if q.len--; q.len == 0 {
+	q.len--
+	if q.len == 0 {
 		*q = queue{sameName: q.sameName}
 	}
 }
 
-// fill moves requests into batch, up to its capacity.
+// fill moves requests into batch, up to its capacity. batch may contain requests of another queue.
 func (q *queue) fill(batch []*Request) []*Request {
 	if q.len == 0 || len(batch) == cap(batch) {
 		return batch
 	}
-	var taken map[string]bool // names that batch has already, and q too
-	for _, r := range batch {
-		if q.lastOfName[r.Claim.Name] != nil {
-			if taken == nil {
-				taken = make(map[string]bool)
-			}
-			taken[r.Claim.Name] = true
-		}
-	}
-	// What joins the list during this loop is for the next batch.
-	for last, done := q.tail, false; !done && len(batch) < cap(batch); {
+	taken := q.conflictingNames(batch)
+	last := q.tail // requests that join the list during the loop must wait for the next batch
+	for done := false; !done && len(batch) < cap(batch); {
 		r := q.head
-		done, q.head, r.next = r == last, r.next, nil
+		done = r == last
+		q.head = r.next
+		r.next = nil
 		name := r.Claim.Name
 		for r != nil && !r.queued {
 			r = r.nextOfName
@@ -83,4 +85,17 @@ func (q *queue) fill(batch []*Request) []*Request {
 		}
 	}
 	return batch
+}
+
+// conflictingNames returns the names that are both in batch and in q, or nil if names may repeat.
+func (q *queue) conflictingNames(batch []*Request) (names map[string]bool) {
+	for _, r := range batch {
+		if q.lastOfName[r.Claim.Name] != nil {
+			if names == nil {
+				names = make(map[string]bool)
+			}
+			names[r.Claim.Name] = true
+		}
+	}
+	return names
 }

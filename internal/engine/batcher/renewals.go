@@ -26,7 +26,7 @@ func NewForRenewals(life context.Context, store driver.Store, t driver.Traits, o
 	return b
 }
 
-// Renewal is a Request that is of use only for some time.
+// Renewal is a Request that is useless after its deadline.
 type Renewal struct {
 	Request
 
@@ -53,14 +53,19 @@ func (b *Batcher) Renew(renewals []*Renewal) {
 	}
 }
 
-// isLimited reports whether the lane has the renewals of a Limited store.
+// isLimited reports whether the lane sends the renewals of a Limited store.
 func (b *lane) isLimited() bool { return b.limit.exclusive > 0 }
 
-// lastProgress returns the moment from which c becomes slow. As long as a Limited store answers
-// calls of about its age or older, c only waits for its turn. b.mu is held.
+// lastProgress returns the time from which the age of c is measured. While a Limited store answers
+// calls that are about as old as c or older, c is not slow: it waits for its turn. b.mu is held.
 func (b *lane) lastProgress(c *call) time.Time {
+	if !b.isLimited() {
+		return c.began
+	}
 	q := &b.waiting
-	if b.isLimited() && q.lastAnswer.After(c.began) && q.lastAsked.Sub(c.began) <= q.lastAnswer.Sub(q.lastAsked) {
+	lastDuration := q.lastAnswer.Sub(q.lastAsked)
+	overtaken := q.lastAsked.Sub(c.began) > lastDuration
+	if q.lastAnswer.After(c.began) && !overtaken {
 		return q.lastAnswer
 	}
 	return c.began
@@ -95,21 +100,25 @@ func (q *renewalQueue) pop(now driver.Instant, delay time.Duration) *Renewal {
 	r := q.all[i]
 	copy(q.all[1:], q.all[:i])
 	q.all[0] = nil
-	if q.all = q.all[1:]; len(q.all) == 0 {
+	q.all = q.all[1:]
+	if len(q.all) == 0 {
 		q.all = nil
 	}
 	return r
 }
 
-// admit moves renewals for one batch to next: at most size, and at most exclusive of exclusive locks.
+// admit moves up to size renewals to next. exclusive limits how many of them are for exclusive locks,
+// and delay is how long the server may take to answer.
 func (q *renewalQueue) admit(next *queue, size, exclusive int, delay time.Duration) {
-	for now := driver.Now(); len(q.all) > 0 && size > 0 && exclusive > 0; {
+	now := driver.Now()
+	for len(q.all) > 0 && size > 0 && exclusive > 0 {
 		r := q.pop(now, delay)
 		if !r.OnSend(r, now, 2*delay) { // a late renewal needs a read before its write
 			continue
 		}
 		next.push(&r.Request)
-		if size--; r.Claim.Others == 0 {
+		size--
+		if r.Claim.Others == 0 {
 			exclusive--
 		}
 	}
