@@ -2,11 +2,19 @@ package redis
 
 import (
 	"errors"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // An address that leads to something else is an error at the opening that says
@@ -51,5 +59,41 @@ func TestMisdirected(t *testing.T) {
 				t.Error("the error is untrue, or shows a secret")
 			}
 		})
+	}
+}
+
+// A wrapped client uses its own connections, so only the handshake checks the server.
+func TestNew_WrappedClientOfAnUnsafeServer_IsRefused(t *testing.T) {
+	t.Parallel()
+	ctx, evicting := expect.Context(t), startServer(t, "--maxmemory-policy", "allkeys-lru")
+	replica := adminOf(t, testserver.NeedRedis(t, testserver.RedisOptions{ReplicaOf: evicting.Redis}))
+	must(t, replica.Do(ctx, "acl", "setuser", "default", "-info").Err())
+	for want, client := range map[string]*goredis.Client{"allkeys-lru": evicting.admin(), "is a replica": replica} {
+		s, err := NewBackend(ctx, struct{ goredis.UniversalClient }{client}, Options{})
+		if err == nil {
+			s.Close()
+		}
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
+
+func TestAcquire_NewConnectionFindsEviction_OldConnectionGrantsNothing(t *testing.T) {
+	t.Parallel()
+	srv := startServer(t)
+	ctx, s := expect.Context(t), openStore(t, srv.url(""))
+	s.lock(t, "before")
+	must(t, srv.admin().ConfigSet(ctx, "maxmemory-policy", "allkeys-lru").Err())
+	within(t, 20*time.Second, "a new connection to be refused", func() bool {
+		var busy sync.WaitGroup
+		for range 4 {
+			busy.Go(func() { s.pool.Send(ctx, new(redisconn.Command("blpop", "empty", "0.05"))) })
+		}
+		busy.Wait()
+		return s.pool.Refusal() != nil
+	})
+	if err := s.claim("n").Take(ctx); !errors.Is(err, driver.ErrUnsupported) {
+		t.Errorf("got %v, want ErrUnsupported", err)
 	}
 }

@@ -3,7 +3,9 @@ package redis
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -258,5 +260,57 @@ func TestSilentAfterADemotion(t *testing.T) {
 	}
 	if took := time.Since(began); took > 3*time.Second {
 		t.Errorf("a call with 100ms took %v", took)
+	}
+}
+
+func TestDo_MixedBatchWithoutReplicas_GrantsNothing(t *testing.T) {
+	t.Parallel()
+	ctx, s := expect.Context(t), openStore(t, startServer(t).url("?replicas=1&replica_timeout=1ms"))
+	check := func(c *driver.Claim) {
+		t.Helper()
+		if c.State != driver.Unknown || !strings.Contains(fmt.Sprint(c.Err), "0 of 1 replicas") {
+			t.Errorf("%s, operation %d: got %+v, want too few replicas", c.Name, c.Op, c.Answer)
+		}
+	}
+	released := s.claim("released")
+	_ = released.Take(ctx)
+	released.Op = driver.Free
+	call := []*driver.Claim{&released.Claim.Claim} // a release needs no WAIT, but the rest of its call does
+	claims := []claim{s.claim("a"), s.claim("b"), s.claim("shared")}
+	claims[2].Others = driver.Any
+	for _, c := range claims {
+		call = append(call, &c.Claim.Claim)
+	}
+	s.Do(ctx, call)
+	for _, c := range slices.Concat(call[1:], renewAll(ctx, s, claims)) {
+		check(c)
+	}
+}
+
+// waitHook counts the pipelines in which WAIT follows a different command.
+type waitHook struct {
+	argsHook
+	pipelines atomic.Int32
+}
+
+func (h *waitHook) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []goredis.Cmder) error {
+		if len(cmds) > 1 && cmds[len(cmds)-1].Name() == "wait" {
+			h.pipelines.Add(1)
+		}
+		return next(ctx, cmds)
+	}
+}
+
+// WAIT covers only the writes of its own connection.
+func TestAcquire_WithReplicas_WaitSharesThePipeline(t *testing.T) {
+	t.Parallel()
+	client := startServer(t).admin()
+	hook := &waitHook{argsHook: argsHook{change: func([]any) {}}}
+	client.AddHook(hook)
+	s := onClient(t, client, Options{Replicas: 1, ReplicaTimeout: time.Millisecond})
+	err := s.claim("n").Take(expect.Context(t))
+	if hook.pipelines.Load() == 0 {
+		t.Errorf("WAIT was not sent together with the write: %v", err)
 	}
 }

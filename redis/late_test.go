@@ -266,3 +266,20 @@ func TestLossAfterAnUnansweredTake(t *testing.T) {
 		}
 	}
 }
+
+func TestAcquire_TombstoneOfAThirdClaim_LockStaysHeld(t *testing.T) {
+	ctx, s := expect.Context(t), openStore(t, startServer(t).url(""))
+	abandoned := s.lock(t, "n")
+	s.entry(abandoned).unanswered = true
+	if err := abandoned.Free(ctx); !errors.Is(err, expect.ErrHeld) {
+		t.Fatalf("Free left no tombstone: %v", err)
+	}
+	s.lock(t, "n")
+	for _, others := range []int{0, driver.Any} {
+		c := s.claim("n")
+		c.Others = others
+		if err := c.Take(ctx); !errors.Is(err, expect.ErrHeld) {
+			t.Errorf("Others %d: got %v, want ErrHeld", others, err)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -215,5 +216,30 @@ func TestManyClaimsInACall(t *testing.T) {
 	}
 	if call[1].Holder != held.Owner || call[2].Err == nil || call[3].Err != nil || !errors.Is(call[4].Err, driver.ErrTaken) || call[5].Err != nil {
 		t.Errorf("%+v", call)
+	}
+}
+
+// Claim IDs begin with the time, so two of them may differ only at the end.
+func TestDo_SuccessorHasASimilarID_FormerHolderCannotUseItsLock(t *testing.T) {
+	srv := startServer(t)
+	ctx, s, admin := expect.Context(t), openStore(t, srv.url("")), srv.admin()
+	for _, others := range [][2]int{{0, 0}, {1, 0}, {0, 1}, {1, 1}} {
+		name := fmt.Sprint("others ", others)
+		former, successor := s.claim(name), s.claim(name)
+		former.Others, successor.Others = others[0], others[1]
+		successor.ID = former.ID[:len(former.ID)-1] + "0"
+		must(t, former.Take(ctx))
+		must(t, admin.Del(ctx, s.entry(former).keys.Lock).Err())
+		must(t, successor.Take(ctx))
+		if err := former.Renew(ctx); !errors.Is(err, driver.ErrTaken) {
+			t.Errorf("%s: Renew returned %v, want ErrTaken", name, err)
+		}
+		if slices.Contains(others[:], 0) && former.Take(ctx) == nil {
+			t.Errorf("%s: a repeated Take got the successor's lock", name)
+		}
+		former.free(t)
+		if err := successor.Renew(ctx); err != nil {
+			t.Errorf("%s: the successor's lock: %v", name, err)
+		}
 	}
 }
