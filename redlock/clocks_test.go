@@ -23,6 +23,7 @@ func TestClocksThatMayHaveJumpedHaveNoVote(t *testing.T) {
 		"one jumps forward":        {{0, []time.Duration{0, 0, 0}, []int{0, 1, 2}}, {s, []time.Duration{31 * s, 0, 0}, []int{1, 2}}, {60 * s, []time.Duration{31 * s, 0, 0}, []int{1, 2}}, {62 * s, []time.Duration{31 * s, 0, 0}, []int{1, 2}}},
 		"one is set right":         {{0, []time.Duration{31 * s, 0, 0}, []int{1, 2}}, {70 * s, []time.Duration{0, 0, 0}, []int{1, 2}}, {131 * s, []time.Duration{0, 0, 0}, []int{0, 1, 2}}},
 		"one jumps a little":       {{0, []time.Duration{0, 0, 0}, []int{0, 1, 2}}, {s, []time.Duration{200 * ms, 0, 0}, []int{1, 2}}, {62 * s, []time.Duration{200 * ms, 0, 0}, []int{0, 1, 2}}},
+		"its vote stays suspended": {{0, []time.Duration{0, 0, 0}, []int{0, 1, 2}}, {s, []time.Duration{200 * ms, 0, 0}, []int{1, 2}}, {60 * s, []time.Duration{200 * ms, 0, 0}, []int{1, 2}}},
 		"one jumps and back":       {{0, []time.Duration{0, 0, 0}, []int{0, 1, 2}}, {s, []time.Duration{0, -31 * s, 0}, []int{0, 2}}, {2 * s, []time.Duration{0, 0, 0}, []int{0, 2}}},
 		"it is not set right":      {{0, []time.Duration{700 * ms, 0, 0}, []int{1, 2}}, {61 * s, []time.Duration{700 * ms, 0, 0}, []int{1, 2}}},
 		"it had jumped before":     {{0, []time.Duration{31 * s, 0, 0}, []int{1, 2}}, {59 * s, []time.Duration{31 * s, 0, 0}, []int{1, 2}}, {61 * s, []time.Duration{31 * s, 0, 0}, []int{1, 2}}},

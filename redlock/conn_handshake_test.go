@@ -7,6 +7,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -37,5 +38,27 @@ func TestOpen_OneServerRefusesAndOneIsDown_IsUnavailable(t *testing.T) {
 	must(t, ss[0].Kill())
 	if _, err := lock.Open(t.Context(), urlOf(ss.addrs(), "")); !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrRefused) {
 		t.Errorf("while one is down: %v", err)
+	}
+}
+
+func TestOpen_ServerMayEvict_IsRefused(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 1, testserver.RedisOptions{Args: []string{"--maxmemory-policy", "volatile-ttl"}})
+	s, err := expect.Open(expect.Context(t), urlOf(ss.addrs(), ""))
+	if err == nil {
+		must(t, s.Close())
+	}
+	if !errors.Is(err, driver.ErrUnsupported) {
+		t.Errorf("got %v, want ErrUnsupported", err)
+	}
+}
+
+func TestSyncsEveryWrite_OneSettingIsWeaker_IsFalse(t *testing.T) {
+	for key, weaker := range map[string]string{"appendonly": "no", "appendfsync": "everysec", "no-appendfsync-on-rewrite": "yes"} {
+		config := map[string]string{"appendonly": "yes", "appendfsync": "always"}
+		config[key] = weaker
+		if syncsEveryWrite(config) {
+			t.Errorf("%s %s counts as durable", key, weaker)
+		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
-	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -207,13 +206,7 @@ func TestWaitersLeaveTheHolderItsServers(t *testing.T) {
 // The server carries out a late request for the lock after the one that frees it, and
 // both answers are here at once.
 func TestAnswersThatCrossLeaveNothing(t *testing.T) {
-	s := &store{quorum: 1, clocks: newClocks(1, time.Minute), life: t.Context()}
-	s.workers, s.sweepDeadline = workerpool.New(s.life, func(job func()) { job() }), &sharedDeadline{life: s.life, after: time.Second}
-	n := &node{s: s}
-	n.sweeper = newSweeper(n)
-	n.sweeper.closed = true // it is played here
-	s.nodes, s.all = []*node{n}, []int{0}
-	h := s.stateOf(&expect.NewClaim(s, "n").Claim)
+	s, h := offlineClaim(t, 1)
 	number := h.begin(time.Minute, s.all)
 	h.end()
 	h.nodes[0].presence = maybePresent // an earlier request's place

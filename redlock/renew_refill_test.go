@@ -67,3 +67,18 @@ func TestRefill_FarServerRefusesAfterTheRound_GetsCopyBeforeRenewal(t *testing.T
 	must(t, ss[0].Kill())
 	within(t, 10*time.Second, "the other two renew it", func() bool { return h.Confirm(expect.Context(t)) == nil })
 }
+
+// Without a majority's answer the lock may have expired, and the server may have forgotten a successor.
+func TestRefill_RenewalIsUnconfirmed_RespectsQuarantine(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 1, testserver.RedisOptions{})
+	s := openStore(t, urlOf(ss.addrs(), "")).(*store)
+	c := &expect.NewClaim(s, "n").Claim
+	r := &renewal{s: s, asked: []renewed{{h: s.stateOf(c), ms: 60_000}}}
+	r.close([]*driver.Claim{c})
+	r.refill()
+	within(t, 20*time.Second, "the copy is answered", func() bool { return s.taking.Load() == 0 })
+	if admin(t, ss[0].Addr()).Exists(expect.Context(t), lockKey).Val() != 0 {
+		t.Error("a server in quarantine took the copy")
+	}
+}

@@ -341,3 +341,26 @@ func TestTrust_LateReplies_CountsFromSending(t *testing.T) {
 		}
 	})
 }
+
+func TestDo_SeveralLocksInOneCall_EachHasItsOwnTTLAndAnswer(t *testing.T) {
+	t.Parallel()
+	ss, ctx := start(t, 1, testserver.RedisOptions{}), expect.Context(t)
+	s, server := openStore(t, urlOf(ss.addrs(), "quarantine=off&max_ttl=24h")).(*store), admin(t, ss[0].Addr())
+	claims := newTakes(s, 2)
+	second, key := claims[1], s.keysOf(claims[1].Name).lock
+	for _, op := range []driver.Op{driver.Take, driver.Renew} {
+		claims[0].Op, second.Op = op, op
+		second.TTL += time.Hour - time.Millisecond
+		trust := time.Now().Add(second.TTL - s.Traits().Slack)
+		s.Do(ctx, claims)
+		must(t, second.Err)
+		if left := server.PTTL(ctx, key).Val(); left < time.Until(trust) {
+			t.Errorf("operation %d: the key expires in %v, want %v", op, left, second.TTL)
+		}
+	}
+	must(t, server.Del(ctx, key).Err())
+	s.Do(ctx, claims)
+	if second.State != driver.Gone {
+		t.Errorf("the renewal of a deleted lock: got %+v, want Gone", second.Answer)
+	}
+}

@@ -73,3 +73,50 @@ end}`))
 		}
 	}
 }
+
+func TestLockScript_LateOrWithAnotherMark_GrantsNothing(t *testing.T) {
+	t.Parallel()
+	ss, ctx := start(t, 1, testserver.RedisOptions{}), expect.Context(t)
+	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
+	for want, c := range map[string]*conditions{
+		cameLate:  {latest: time.Now().UnixMilli() - 1},
+		otherMark: {latest: time.Now().Add(time.Hour).UnixMilli(), mark: "former-run 1"},
+	} {
+		for _, op := range []any{opTake, opQueue, opTakeShared, opQueueShared, opRefillShared} {
+			replies, _, err := s.nodes[0].exec(ctx, c, []operation{{op, new(s.keysOf("n")), new("A 1-1 a"), new(int64(60_000))}})
+			must(t, err)
+			if !strings.HasPrefix(fmt.Sprint(replies[0]), want) {
+				t.Errorf("%s: got %v, want %q", op, replies[0], want)
+			}
+		}
+	}
+}
+
+func TestLockScript_StaleOrForeignRequest_LeavesTheLock(t *testing.T) {
+	t.Parallel()
+	ss, ctx := start(t, 1, testserver.RedisOptions{}), expect.Context(t)
+	s, server := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store), admin(t, ss[0].Addr())
+	const minute, hour = 60_000, 3600_000
+	timely := &conditions{latest: time.Now().UnixMilli() + hour}
+	for _, take := range []any{opTake, opTakeShared} {
+		keys := s.keysOf(take.(string))
+		check := func(op any, entry string, n int64, want any) {
+			t.Helper()
+			replies, _, err := s.nodes[0].exec(ctx, timely, []operation{{op, &keys, &entry, &n}})
+			must(t, err)
+			if left := server.PTTL(ctx, keys.lock).Val(); replies[0] != want || left <= time.Minute {
+				t.Fatalf("%s, then %s %q: got %v with %v left, want %v with an hour", take, op, entry, replies[0], left, want)
+			}
+		}
+		check(take, "A 1-2 a", hour, replyYes)
+		check(take, "A 1-1 a", minute, overtaken)
+		check(opYield, "A", 1, replyNo)
+		check(opFree, "B", 2, replyNo)
+		check(opRenew, "A 1-1 ", minute, replyNo)
+		check(opRenew, "B 1-2 ", minute, replyNo)
+		check(opRenew, "A 1-2 ", minute, replyYes)
+		if take == opTakeShared {
+			check(take, "B 1-1 b", minute, replyYes)
+		}
+	}
+}

@@ -13,8 +13,7 @@ import (
 // askAll is step 1 with the answers of all servers.
 func askAll(t *testing.T, r *round) {
 	for i := range r.s.nodes {
-		r.s.taking.Add(1)
-		r.ask(t.Context(), i)
+		askOne(t.Context(), r, i)
 	}
 }
 

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"testing"
+	"time"
 
 	"github.com/interlock-go/lock/driver"
 )
@@ -12,5 +13,13 @@ func TestTraits_FewerThanThreeServers_SurviveNoFault(t *testing.T) {
 		if got := s.Traits().Survives; got != want {
 			t.Errorf("locks on %d servers survive %v, want %v", servers, got, want)
 		}
+	}
+}
+
+// A lock with a longer TTL could outlast the quarantine of a server that has forgotten it.
+func TestTraits_MaxTTL_IsTheLengthOfTheQuarantine(t *testing.T) {
+	s := &store{o: Options{MaxTTL: time.Second}}
+	if got := s.Traits().MaxTTL; got != time.Second {
+		t.Errorf("got %v, want 1s", got)
 	}
 }
