@@ -100,7 +100,8 @@ func (b *balancer) reviewFailures() {
 func (b *balancer) isFailing(w *worker) bool {
 	failures, proven := w.health.state()
 	_, gaveUp := b.failed.until[w.name]
-	return !proven && (failures > 0 || gaveUp)
+	hasFailed := failures > 0 || gaveUp
+	return hasFailed && !proven
 }
 
 // healthy is the number of workers that run and do not fail.

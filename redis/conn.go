@@ -18,7 +18,7 @@ import (
 // client for Sentinels or a Cluster keeps its own pools, and conn_replace.go acts on timeouts.
 // redisconn.Subscription reconnects the waiters' connection.
 
-// Time-outs of our own client. An earlier deadline of the caller's counts.
+// Time-outs of our own client. The caller's deadline applies if it is earlier.
 const (
 	dialTimeout = 2 * time.Second
 	ioTimeout   = 3 * time.Second
@@ -27,7 +27,9 @@ const (
 // client returns a client that sends each request once and obeys deadlines.
 func (a *address) client(refuseEviction bool) *ownClient {
 	o := a.Options(dialTimeout, ioTimeout)
-	o.Addrs, o.MasterName, o.IsClusterMode = a.addrs, a.master, a.cluster
+	o.Addrs = a.addrs
+	o.MasterName = a.master
+	o.IsClusterMode = a.cluster
 	o.SentinelUsername, o.SentinelPassword = a.sentinelUser, a.sentinelPassword
 	c := new(ownClient)
 	switch {
@@ -37,10 +39,12 @@ func (a *address) client(refuseEviction bool) *ownClient {
 		c.UniversalClient, c.closer = c.nodes.ClusterClient, c.nodes
 	case a.master != "":
 		sentinels, d := a.OpenSentinels(&o, dialTimeout)
-		c.UniversalClient, c.closer, c.dialer = sentinels.Client, sentinels, d
+		c.UniversalClient, c.closer = sentinels.Client, sentinels
+		c.dialer = d
 	default:
 		client := goredis.NewClient(o.Simple())
-		c.UniversalClient, c.closer, c.dialer = client, client, a.OpenDialer(dialTimeout)
+		c.UniversalClient, c.closer = client, client
+		c.dialer = a.OpenDialer(dialTimeout)
 	}
 	return c
 }
@@ -58,17 +62,21 @@ func (c *ownClient) Close() error {
 	return c.closer.Close()
 }
 
-// send sends the requests of a call. replicaErr is the error if too few replicas have what was
-// granted.
+// send sends the requests of a call. If replicas are required, and any claim is a Take or a Renew, it
+// returns an error unless enough replicas confirm the writes.
 func (s *store) send(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) (replicaErr error) {
 	began := clock.Mono()
 	wait := s.replicas.of > 0 && slices.ContainsFunc(claims, func(c *driver.Claim) bool { return c.Op != driver.Free })
-	if s.nodes != nil || s.masters != nil && wait {
+	waitsInCluster := s.masters != nil && wait // WAIT has no key by which a ClusterClient could route it
+	if s.nodes != nil || waitsInCluster {
 		return s.sendToMasters(ctx, claims, wait, requests)
 	}
 	replicaErr = s.sendTo(ctx, target{s.pool, s.client}, claims[0].Op, wait, requests)
-	if err := requests[0].Err(); err != nil && s.pool == nil && !redisconn.Answered(err) && clock.Mono()-began > timeoutAfter {
-		s.replaceConnections()
+	if err := requests[0].Err(); err != nil && s.pool == nil {
+		timedOut := !redisconn.Answered(err) && clock.Mono()-began > timeoutAfter
+		if timedOut {
+			s.replaceConnections()
+		}
 	}
 	return replicaErr
 }

@@ -17,9 +17,9 @@ import (
 // node is one server.
 type node struct {
 	s             *store
-	i             int // among the servers
+	i             int // its index in store.nodes
 	addr          string
-	mark          string // the key
+	mark          string // the key of the server's mark: see quarantine
 	channels      string
 	client        *client
 	sub           *redisconn.Subscription
@@ -27,13 +27,14 @@ type node struct {
 	sweeper       *sweeper
 	allowEviction bool        // a server that may evict locks is accepted
 	unmarked      atomic.Bool // a read-only store found no mark of this run, so no quarantine has begun
-	cannotPublish atomic.Bool // the user may not publish there, so waiters ask by themselves
+	cannotPublish atomic.Bool // the user may not publish there, so waiters poll
 }
 
 // newNode returns the node for the server of theirs. handshake checks the server on each new
 // connection. That finds every restart, since no connection outlives one.
 func (s *store) newNode(i int, theirs *goredis.Client) *node {
-	o, prefix := s.o, s.keyspace.Internal()
+	o := s.o
+	prefix := s.keyspace.Internal()
 	n := &node{
 		s: s, i: i, addr: theirs.Options().Addr, mark: prefix + markKey, channels: prefix + channelPrefix, allowEviction: o.AllowEviction,
 		quarantine: newQuarantine(o.MaxTTL, o.Quarantine == On),
@@ -53,8 +54,8 @@ type operation struct {
 	n     *int64
 }
 
-// conditions say when a server may give locks: only if it has the mark, or any if that is "",
-// and only until latest, in ms of its clock.
+// conditions say when a server may grant locks. Its mark must equal mark, unless that is "", and its
+// clock must not be past latest, in ms.
 type conditions struct {
 	mark    string
 	latest  int64
@@ -76,7 +77,7 @@ func (t *conditions) String() string { return "<deadline>" } // for a hook that 
 // noGrants allows no locks to be taken. It is for all other operations.
 var noGrants = new(conditions)
 
-// pastDeadline allows none either, but makes the server read its clock.
+// pastDeadline allows no locks to be taken either, but makes the server read its clock.
 var pastDeadline = &conditions{latest: 1}
 
 // exec sends operations, and returns the answer to each, and the server's time, which may be 0
@@ -114,12 +115,13 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 	return answers[1:], clock, nil
 }
 
-// execTimed sends a request for locks. It waits for a connection until wanted ends, and from then
-// on for NodeTimeout. The server does not carry out the request after that.
+// execTimed sends a request for locks. It waits for a connection until wanted is done, and then up to
+// NodeTimeout for the reply. The request carries that deadline, after which the server grants nothing.
 func (n *node) execTimed(wanted context.Context, t *conditions, operations []operation) ([]any, error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(wanted))
 	defer cancel()
-	timeout, stop := n.s.o.NodeTimeout, context.AfterFunc(wanted, cancel)
+	timeout := n.s.o.NodeTimeout
+	stop := context.AfterFunc(wanted, cancel)
 	t.written = func() {
 		stop()
 		stop = time.AfterFunc(timeout, cancel).Stop

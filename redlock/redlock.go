@@ -180,11 +180,14 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 		return nil, err
 	}
 	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
-	s.keyspace, s.counter = keyspace, lockKeys{lock: keyspace.Internal() + counterKey}
+	s.keyspace = keyspace
+	s.counter = lockKeys{lock: keyspace.Internal() + counterKey}
 	s.life, s.stop = context.WithCancel(context.Background())
-	s.workers, s.sweepDeadline = workerpool.New(s.life, func(job func()) { job() }), &sharedDeadline{life: s.life, after: max(minorityWait, o.NodeTimeout/4)}
+	s.workers = workerpool.New(s.life, func(job func()) { job() })
+	s.sweepDeadline = &sharedDeadline{life: s.life, after: max(minorityWait, o.NodeTimeout/4)}
 	for i, c := range clients {
-		s.nodes, s.all = append(s.nodes, s.newNode(i, c)), append(s.all, i)
+		s.nodes = append(s.nodes, s.newNode(i, c))
+		s.all = append(s.all, i)
 	}
 	log := contract.ChooseLogger(ctx, o.Logger)
 	if err := s.connect(ctx, log); err != nil {

@@ -21,7 +21,7 @@ type store struct {
 	counter  lockKeys
 	slots    slot.Numbered
 	nodes    []*node
-	quorum   int // of all that are configured
+	quorum   int // a majority of the configured servers, reachable or not
 	clocks   *clocks
 	owned    func() error
 	all      []int        // the indexes of all nodes
@@ -106,8 +106,8 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 // closeTimeout is how long Close waits for servers that hang.
 const closeTimeout = 500 * time.Millisecond
 
-// Close implements [driver.Store]. It still frees what was given back, as far as the
-// servers answer. The rest ends by its time to live.
+// Close implements [driver.Store]. It completes the pending releases on the servers that answer.
+// On the other servers, the locks expire.
 func (s *store) Close() error {
 	defer time.AfterFunc(closeTimeout, s.stop).Stop()
 	for s.taking.Load() > 0 && s.life.Err() == nil { // a slower server may yet grant what was released
