@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -196,4 +198,24 @@ func TestTokens(t *testing.T) {
 		t.Fatalf("the server kept %d keys: this proves nothing", n)
 	}
 	take("n")
+}
+
+// A retry by the client would hide from the store that a Take went unanswered.
+func TestAcquire_WrappedClientWithRetries_SendsOnce(t *testing.T) {
+	t.Parallel()
+	forward := forwardTo(t, startServer(t))
+	var takes atomic.Int32
+	addr := startProxy(t, "tcp", "127.0.0.1:0", func(args []string) any {
+		if slices.Contains(args, lockKey) {
+			takes.Add(1)
+			return io.EOF
+		}
+		return forward(args)
+	})
+	client := goredis.NewClient(&goredis.Options{Addr: addr, MaxRetries: 3})
+	t.Cleanup(func() { client.Close() })
+	s := onClient(t, struct{ goredis.UniversalClient }{client}, Options{})
+	if err := s.claim("n").Take(expect.Context(t)); takes.Load() != 1 {
+		t.Errorf("the Take was sent %d times: %v", takes.Load(), err)
+	}
 }
