@@ -42,7 +42,8 @@ func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChe
 	c := &conn{raw: raw, opened: time.Now(), socket: newSocket(ctx, raw)}
 	defer context.AfterFunc(ctx, c.interrupt)()
 	o.Dialer = c.socket.dial
-	onConnect, ready := o.OnConnect, false
+	onConnect := o.OnConnect
+	ready := false
 	o.OnConnect = func(ctx context.Context, cn *goredis.Conn) (err error) {
 		if onConnect != nil {
 			err = onConnect(ctx, cn)
@@ -51,12 +52,13 @@ func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChe
 		return err
 	}
 	c.client = goredis.NewClient(&o)
-	// go-redis logs in before its first command, which the user need not have the right to.
+	// go-redis logs in before its first command, even if the user may not run that command.
 	first := goredis.NewStringCmd(ctx, "ping")
 	if checks.eviction {
 		first = goredis.NewStringCmd(ctx, "info", "memory")
 	}
-	hello, script := goredis.NewMapStringInterfaceCmd(ctx, "hello"), goredis.NewCmd(ctx, "eval", "return 1", 0)
+	hello := goredis.NewMapStringInterfaceCmd(ctx, "hello")
+	script := goredis.NewCmd(ctx, "eval", "return 1", 0)
 	cmds := []goredis.Cmder{first}
 	if checks.serves {
 		cmds = append(cmds, hello, script)
@@ -67,8 +69,12 @@ func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChe
 	case checks.master && hello.Val()["role"] == "replica":
 		return c.unless(ErrReplica)
 	}
-	if err := script.Err(); err != nil && (!Answered(err) || turnedAway(err) || checks.rights && isReply(err, "NOPERM")) {
-		return c.unless(err)
+	if err := script.Err(); err != nil {
+		unavailable := !Answered(err) || turnedAway(err)
+		lacksRights := checks.rights && isReply(err, "NOPERM")
+		if unavailable || lacksRights {
+			return c.unless(err)
+		}
 	}
 	c.used = time.Now()
 	return c.unless(CheckEviction(first.Val()))
@@ -97,9 +103,14 @@ func (c *conn) resume(o goredis.Options) bool {
 	}
 	_ = c.client.Close()
 	c.socket = newSocket(context.Background(), c.raw)
-	o.Dialer, o.OnConnect, o.CredentialsProvider, o.CredentialsProviderContext = c.socket.dial, nil, nil, nil
+	o.Dialer = c.socket.dial
+	o.OnConnect = nil
+	o.CredentialsProvider = nil
+	o.CredentialsProviderContext = nil
 	o.Username, o.Password, o.ClientName, o.DB = "", "", "", 0
-	c.client, c.hooks, c.used = goredis.NewClient(&o), 0, time.Now()
+	c.client = goredis.NewClient(&o)
+	c.hooks = 0
+	c.used = time.Now()
 	c.socket.offline = true
 	_ = c.client.Ping(context.Background()) // if a Limiter rejects it, the server gets the greeting later
 	c.socket.offline = false
@@ -129,7 +140,8 @@ func (commandHook) DialHook(next goredis.DialHook) goredis.DialHook { return nex
 // isOpen reports whether an idle connection can take a request: the server or a proxy may have
 // closed it. A connection that was just used skips the system call.
 func (c *conn) isOpen() bool {
-	idle, raw := time.Since(c.used), c.raw
+	idle := time.Since(c.used)
+	raw := c.raw
 	if idle < time.Millisecond {
 		return true
 	}
@@ -155,15 +167,19 @@ func (c *conn) close() {
 }
 
 // Lean returns the options for a client of our own to the server of a user's client. It sends
-// each request once, obeys deadlines, and has one pool. It does without what the server may
-// push: the user's client keeps that.
+// each request once, obeys deadlines, and has one pool. It accepts no push notifications, so it
+// has no client-side cache.
 func Lean(theirs *goredis.Options) goredis.Options {
 	o := *theirs
 	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		return checked(theirs.Dialer(ctx, network, addr))
 	}
-	o.MaxRetries, o.DialerRetries, o.ContextTimeoutEnabled = -1, 1, true
-	o.Protocol, o.DisableIdentity, o.PipelinePoolSize = 2, true, -1
+	o.MaxRetries = -1
+	o.DialerRetries = 1
+	o.ContextTimeoutEnabled = true
+	o.Protocol = 2
+	o.DisableIdentity = true
+	o.PipelinePoolSize = -1
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	o.ClientSideCache, o.ClientSideCacheConfig = nil, nil
 	return o

@@ -34,12 +34,12 @@ const (
 // Base returns the common start of the lock's auxiliary keys. Without raw keys it is Lock.
 func (k Keys) Base() string { return strings.TrimSuffix(k.Queue, queueSuffix) }
 
-// Void returns the key with the acquisitions that were given up without an answer: a copy of
+// Void returns the key that lists the claims that were abandoned without an answer: a copy of
 // their request may still arrive. The scores say when they may be forgotten, in ms of the
 // server's clock.
 func (k Keys) Void() string { return k.Base() + voidSuffix }
 
-// Holders returns the key with the holders of a lock that several have.
+// Holders returns the key that lists the holders of a shared lock or semaphore.
 func (k Keys) Holders() string { return k.Base() + ":holders" }
 
 // Record returns the key with the last success of the job that has the lock's name.

@@ -94,7 +94,7 @@ func send(ctx context.Context, client goredis.UniversalClient, mode sendMode, re
 	} else {
 		pipeline := client.Pipeline()
 		for _, r := range requests {
-			pipeline.Process(ctx, r) //nolint:errcheck // each request has its own
+			pipeline.Process(ctx, r) //nolint:errcheck // each request records its own error
 		}
 		_, err = pipeline.Exec(ctx)
 	}
@@ -115,14 +115,15 @@ func send(ctx context.Context, client goredis.UniversalClient, mode sendMode, re
 	}
 }
 
-// Missed has the client of a Cluster ask who has the slots now, if a request had no answer:
-// the node may have died. By itself it does so once a minute, and when a node says that a slot
-// has moved.
+// Missed makes a Cluster's client reload its slot map if err suggests that a node has failed or lost
+// its slots. By itself the client reloads it once a minute, and after a MOVED.
 func Missed(ctx context.Context, client goredis.UniversalClient, err error) {
 	if err == nil {
 		return
 	}
-	if _, noConn := errors.AsType[*connectError](err); !noConn && Answered(err) && !isReply(err, "MOVED", "READONLY") {
+	_, noConn := errors.AsType[*connectError](err)
+	answered := !noConn && Answered(err)
+	if answered && !isReply(err, "MOVED", "READONLY") {
 		return
 	}
 	if cluster, ok := Unwrap(client).(*goredis.ClusterClient); ok {
@@ -137,8 +138,8 @@ func (r *Request) isUnknown() bool {
 	return r.Err() != nil && r.Args()[0] == "evalsha" && goredis.HasErrorPrefix(r.Err(), "NOSCRIPT")
 }
 
-// sendSources sends the source of each script that the server does not know, and again the
-// WAIT for all requests, if the last is one.
+// sendSources sends the source of each script that the server does not know. If the last request
+// is a WAIT, it is repeated, and the lower of its two counts applies.
 func sendSources(ctx context.Context, client goredis.UniversalClient, mode sendMode, requests []*Request) {
 	var again []*Request
 	for _, r := range requests {
@@ -152,7 +153,7 @@ func sendSources(ctx context.Context, client goredis.UniversalClient, mode sendM
 		send(ctx, client, mode, again)
 		return
 	}
-	before, _ := last.Val().(int64) // how many replicas have what was done the first time
+	before, _ := last.Val().(int64) // how many replicas confirmed the first pipeline
 	send(ctx, client, mode, append(again, last))
 	if n, ok := last.Val().(int64); ok && n > before {
 		last.SetVal(before)
@@ -178,7 +179,8 @@ func NewLife(d time.Duration, began driver.Instant) Life {
 
 // MarshalBinary is called by go-redis as it writes the request.
 func (l *Life) MarshalBinary() ([]byte, error) {
-	if l.Sent = l.began; clock.Mono()-l.began.Mono() > time.Millisecond { // else began is close enough
+	l.Sent = l.began
+	if clock.Mono()-l.began.Mono() > time.Millisecond { // else began is close enough
 		l.Sent = driver.Now()
 	}
 	return strconv.AppendInt(l.text[:0], l.ms, 10), nil
