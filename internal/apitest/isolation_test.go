@@ -80,3 +80,38 @@ func TestRenew_OneNameBlocksItsBatch(t *testing.T) {
 		}
 	}
 }
+
+// oneCall is a fake that takes one slow call at a time, so that requests queue for a batch.
+type oneCall struct {
+	*fake
+	onBatch func([]*driver.Claim)
+}
+
+func (s oneCall) Traits() driver.Traits {
+	return driver.Traits{Guarantees: s.guarantees, Batch: 100, Calls: 1}
+}
+
+func (s oneCall) Do(ctx context.Context, claims []*driver.Claim) {
+	s.onBatch(claims)
+	time.Sleep(10 * time.Millisecond)
+	s.fake.Do(ctx, claims)
+}
+
+func TestRenew_TakesAreQueued_SharesNoBatchWithThem(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		l, _ := on(t, oneCall{newFake(), func(batch []*driver.Claim) {
+			for _, c := range batch {
+				if (c.Op == driver.Renew) != (batch[0].Op == driver.Renew) {
+					t.Errorf("a batch mixes the operations %d and %d", batch[0].Op, c.Op)
+				}
+			}
+		}})
+		h := must(t, l, lock.TTL(time.Second))
+		for i := range 200 {
+			time.AfterFunc(time.Duration(i)*3*time.Millisecond, func() { l.TryAcquire(t.Context(), fmt.Sprint(i)) })
+		}
+		time.Sleep(400 * time.Millisecond) // past the first renewal
+		wantErr(t, "Confirm", h.Confirm(t.Context()))
+		time.Sleep(time.Second)
+	})
+}
