@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
@@ -35,8 +36,6 @@ var (
 	readLocal    = encode(bson.M{"level": "local"})
 	newStamp     = encode(bson.M{"stamp": bson.M{"$type": "timestamp"}})
 	otherID      = encode(bson.M{"_id": ""})
-	unconfirmed  = encode(bson.M{"w": 1})
-	confirmed    = encode(bson.M{"w": "majority", "j": true})
 )
 
 func encode(document bson.M) bson.Raw {
@@ -54,6 +53,8 @@ type collection struct {
 	// Open sets these.
 	server server
 	opened bool
+
+	converted atomic.Bool // the server was standalone at Open, and was not at the last write
 }
 
 func (c *collection) namespace() string { return c.db.Name() + "." + c.name }
@@ -229,13 +230,13 @@ func statement(change *lease.Change, version string) bson.M {
 // Write sends one command. Changes that do not fit count as conflicts, so the next call has them.
 func (c *collection) Write(ctx context.Context, changes []lease.Change) ([]lease.Receipt, error) {
 	receipts := make([]lease.Receipt, len(changes))
-	concern := unconfirmed // a create takes no lock
+	concern, assumesStandalone := unconfirmed, false // a create takes no lock
 	var statements []bson.M
 	for i, size := 0, 0; i < len(changes) && size < maxWriteSize; i++ {
 		receipts[i].Version = rand.Text()
 		statements = append(statements, statement(&changes[i], receipts[i].Version))
 		if size += len(changes[i].Data); changes[i].Version != "" {
-			concern = confirmed
+			concern, assumesStandalone = c.durableConcern()
 		}
 	}
 	reply, err := c.run(ctx, c.command("update", bson.M{"updates": statements, "ordered": false, "writeConcern": concern}))
@@ -244,6 +245,11 @@ func (c *collection) Write(ctx context.Context, changes []lease.Change) ([]lease
 		reply = failed.Raw
 	} else if err != nil {
 		return nil, c.classifyError(err)
+	}
+	converted := !c.server.isReplicated() && isFromReplicatedServer(reply)
+	c.converted.Store(converted)
+	if converted && assumesStandalone {
+		return nil, errConverted
 	}
 	if failed.WriteConcernError != nil {
 		return nil, fmt.Errorf("%w: no majority has confirmed the write: %w", lock.ErrUnavailable, err)

@@ -45,6 +45,7 @@ func TestReplicaSet_Extra(t *testing.T) {
 		wantError(t, "a secondary", err, lock.ErrUnavailable, "not primary")
 	})
 	t.Run("floor grows", s.floorGrows)
+	t.Run("converted", s.converted)
 	t.Run("own client", s.ownClient)
 	t.Run("blocked document", s.blockedDocument)
 	t.Run("former primary", s.formerPrimary)

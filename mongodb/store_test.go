@@ -105,7 +105,7 @@ func create(t *testing.T, c *collection, n int, data string) (keys []string, cha
 }
 
 func TestStandalone_Extra(t *testing.T) {
-	s := newSite(t, testserver.MongoDBOptions{Args: []string{"--setParameter=ttlMonitorSleepSecs=1"}})
+	s := newSite(t, testserver.MongoDBOptions{Args: []string{"--setParameter=ttlMonitorSleepSecs=1", "--setParameter=enableTestCommands=1"}})
 	t.Run("doctor", s.doctor) // while there is no collection
 	t.Run("each right is needed", s.eachRightIsNeeded)
 	t.Run("refusals", s.refusals)
@@ -117,6 +117,7 @@ func TestStandalone_Extra(t *testing.T) {
 	t.Run("sweep", s.sweep)
 	t.Run("list pages", s.listPages)
 	t.Run("socket", s.socket)
+	t.Run("awaits the journal", s.awaitsJournal)
 }
 
 func findings(t *testing.T, url string) string {
