@@ -49,7 +49,7 @@ func openMongoBare(_ context.Context, rawURL string, _ options) (client, error) 
 		return nil, err
 	}
 	c, err := mongo.Connect(mongooptions.Client().ApplyURI(rawURL).
-		SetWriteConcern(&writeconcern.WriteConcern{W: "majority", Journal: new(true)}))
+		SetWriteConcern(&writeconcern.WriteConcern{W: 1, Journal: new(true)}))
 	if err != nil {
 		return nil, err
 	}
