@@ -76,21 +76,24 @@ func startPeriods(c *Cell, before lock.Locker) check {
 		return check{}
 	}
 	p := &periods{ran: make(map[time.Time]bool)}
-	schedule := func(role string, l lock.Locker) {
+	schedule := func(role string, l lock.Locker, isRunning func() bool) {
 		c.work(func() {
 			for c.pause(time.Second/2 + rand.N(time.Second)) {
-				c.tryPeriod(p, role, l)
+				if isRunning() {
+					c.tryPeriod(p, role, l)
+				}
 			}
 		})
 	}
-	schedule("holder", c.Holder)
-	schedule("rival", c.Rival)
+	always := func() bool { return true }
+	schedule("holder", c.Holder, always)
+	schedule("rival", c.Rival, always)
 	var since time.Time
 	return check{
 		recovered: func(after lock.Locker) {
-			if since = time.Now(); len(c.observations(Refused)) > 0 {
-				schedule("restarted", after)
-			}
+			since = time.Now()
+			// An old password is refused only when a Locker next connects, which may be much later.
+			schedule("restarted", after, func() bool { return len(c.observations(Refused)) > 0 })
 		},
 		last: func() {
 			// An acquisition without an answer may have left the lock to expire.
