@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -32,6 +34,8 @@ type member struct {
 	role  string
 	leave context.CancelFunc
 	leads []string // guarded by spread.mu
+
+	extra atomic.Pointer[lock.Handle] // the lock that raises its share by one
 }
 
 // startSpread divides the shards between the holder and the rival. After the operation a third
@@ -44,6 +48,7 @@ func startSpread(c *Cell) check {
 	return check{
 		ready: func() {
 			c.Must(s.awaitEvenShares(c, awaitTimeout))
+			c.Await("the member with two shards to hold the extra lock", s.isSettled)
 			s.allowMoves(0)
 		},
 		recovered: func(after lock.Locker) {
@@ -81,7 +86,7 @@ func (s *spread) join(c *Cell, role string, l lock.Locker) {
 		return term.Err()
 	}
 	c.work(func() {
-		switch err := leader.Spread(ctx, trackingLocker{l, &c.ledger}, SpreadGroup, shards, work); {
+		switch err := leader.Spread(ctx, trackingLocker{l, &c.ledger, m}, SpreadGroup, shards, work); {
 		case errors.Is(err, lock.ErrRefused):
 			c.observe(observation{outcome: Refused, lock: SpreadGroup, detail: "leader.Spread ended: " + err.Error()})
 		case err != nil || ctx.Err() == nil:
@@ -153,10 +158,30 @@ func (s *spread) shares() (text string, even bool) {
 	return text, slices.Equal(led, shards) && slices.Max(sizes)-slices.Min(sizes) <= 1
 }
 
+// isSettled reports whether no move is due. On a slow store even shares do not prove that: one member
+// may take the last shard because it stays free, while the other gets the extra lock and asks for it.
+func (s *spread) isSettled() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	led := 0
+	for _, m := range s.members {
+		share := len(shards) / len(s.members)
+		if m.extra.Load().Err() == nil {
+			share++
+		}
+		if len(m.leads) != share {
+			return false
+		}
+		led += share
+	}
+	return led == len(shards)
+}
+
 // trackingLocker adds all locks of a member to the ledger, also those by which it is counted.
 type trackingLocker struct {
 	lock.Locker
 	ledger *ledger
+	member *member
 }
 
 func (l trackingLocker) Unwrap() lock.Locker { return l.Locker }
@@ -166,6 +191,9 @@ func (l trackingLocker) TryAcquire(ctx context.Context, name string, opts ...loc
 	h, err := l.Locker.TryAcquire(ctx, name, opts...)
 	if err == nil {
 		l.ledger.confirmLater(h)
+		if strings.HasSuffix(name, "/0") { // the first extra lock, in every release
+			l.member.extra.Store(h)
+		}
 	}
 	return h, err
 }
