@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20270102144046-2cd266b4366d
+	github.com/interlock-go/lock v0.0.0-20270102203322-2c6a0a92ee9b
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
