@@ -92,6 +92,9 @@ func (c *conn) monitor(o *options.ClientOptions) *event.ServerMonitor {
 		if reached = reached || err == nil; reached || failed[addr] {
 			return
 		}
+		if errors.Is(err, context.Canceled) { // after a failed read the driver cancels its handshake, and may report only that
+			err = io.EOF
+		}
 		if err = fmt.Errorf("%s: %w", addr, err); errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 			err = fmt.Errorf("%w (check that tls in the URL fits the server)", err)
 		}

@@ -3,8 +3,14 @@ package mongodb
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"syscall"
 	"testing"
 	"time"
+
+	"go.mongodb.org/mongo-driver/v2/event"
+	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance/faultproxy"
@@ -18,6 +24,19 @@ func proxyFor(t *testing.T, addr string) *faultproxy.Proxy {
 	expect.OK(t, err)
 	t.Cleanup(p.Close)
 	return p
+}
+
+func TestMonitor_ClosedDuringHandshake_SuggestsTLS(t *testing.T) {
+	for _, cause := range []error{io.EOF, syscall.ECONNRESET, context.Canceled} {
+		c := new(conn)
+		monitor := c.monitor(options.Client().SetHosts([]string{"db:27017"}))
+		monitor.ServerHeartbeatFailed(&event.ServerHeartbeatFailedEvent{ConnectionID: "db:27017[-1]", Failure: fmt.Errorf("incomplete read: %w", cause)})
+		err := context.Cause(c.unreachable)
+		wantError(t, cause.Error(), err, lock.ErrUnavailable, "check that tls")
+		if errors.Is(err, context.Canceled) {
+			t.Errorf("the caller has canceled nothing, but gets %v", err)
+		}
+	}
 }
 
 func TestConnections_Extra(t *testing.T) {
