@@ -225,3 +225,29 @@ func TestCrowd_NobodyGivesUp_KeepsTheOrder(t *testing.T) {
 		}
 	})
 }
+
+// After one stall, buyers who wait for 3 s share the lock with callers that wait for 200 ms.
+func TestCrowd_BesideImpatientCallers_PatientOnesRecover(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const buyerGap, impatientGap = 2 * orderWork, orderWork / 2
+		l := lockerOn(t, remoteStore{memory.NewStore()})
+		holdFor(t, l, "article", 4*time.Second)
+		var failed atomic.Int64
+		var all sync.WaitGroup
+		for now := time.Duration(0); now < 30*time.Second; now += impatientGap {
+			all.Go(func() { _ = placeOrder(t.Context(), l, lock.MaxWait(200*time.Millisecond)) })
+			if now%buyerGap == 0 {
+				all.Go(func() {
+					if err := placeOrder(t.Context(), l, lock.MaxWait(3*time.Second)); err != nil && now > 10*time.Second {
+						failed.Add(1)
+					}
+				})
+			}
+			time.Sleep(impatientGap)
+		}
+		all.Wait()
+		if n := failed.Load(); n > 0 {
+			t.Errorf("%d of 500 buyers failed long after the stall", n)
+		}
+	})
+}

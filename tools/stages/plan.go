@@ -24,7 +24,9 @@ const (
 	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect test/urls "
 	// suites have scripts of their own.
 	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
-	notQuick = suites + programs + "test/fence test/identity test/sqltable examples/... "
+	notQuick = suites + programs + "test/fence test/identity test/overload test/sqltable examples/... "
+	// simulators run in virtual time, and take too long with the race detector.
+	simulators = "test/sim test/overload "
 	// slowForQuick take seconds each to link and run after an edit of the root package.
 	slowForQuick = "conformance etcd/... evaluate fence/etcdfence fence/pgxfence fence/redisfence file leader mysql " +
 		"internal/storekit/slot postgres/... redis redlock test/sim zookeeper/... "
@@ -97,10 +99,10 @@ var plan = []stage{
 	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
-		{in: "...", except: suites + programs + mainStores + sqlStores + fences + "test/identity test/sim examples/faults", skip: suffixed},
+		{in: "...", except: suites + programs + mainStores + sqlStores + fences + simulators + "test/identity examples/faults", skip: suffixed},
 	}},
 	{"identity", gateTier, []step{{in: "test/identity", skip: long}}}, // alone: it starts dozens of servers
-	{"simulators", gateTier, []step{{in: "test/sim", skip: long, mode: noRace}}},
+	{"simulators", gateTier, []step{{in: simulators, skip: long, mode: noRace}}},
 	{"operations-sample", gateOnly, []step{
 		{script: command("scripts/operations", "-skip=Mutants", "-sample")},
 	}},
@@ -118,8 +120,8 @@ var plan = []stage{
 	{"faults-example", fullTier(), []step{{in: "examples/faults"}}},
 	{"long-stores", fullTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
 	{"long-others", fullTier("long"), []step{
-		{in: "...", except: suites + mainStores + sqlStores + "test/sim", run: long},
-		{in: "test/sim", run: long, mode: noRace},
+		{in: "...", except: suites + mainStores + sqlStores + simulators, run: long},
+		{in: simulators, run: long, mode: noRace},
 		{in: "test/soak", skip: "^TestStorm_Long$|" + stall},
 	}},
 	{"stall", fullTier(), []step{{in: "test/soak", run: stall, mode: noRace}}},
