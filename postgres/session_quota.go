@@ -3,10 +3,12 @@ package postgres
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 const (
@@ -33,9 +35,12 @@ func (s *session) reserveQuota(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	quota, err := strconv.Atoi(answer)
-	if err != nil || quota < n {
+	var quota, capacity int
+	if _, err := fmt.Sscan(answer, &quota, &capacity); err != nil {
 		return errors.Join(errLockTableFull, err)
+	}
+	if quota < n {
+		return &contract.FullError{Capacity: capacity, Err: errLockTableFull, Remedy: "raise max_locks_per_transaction"}
 	}
 	s.mu.Lock()
 	s.quota = quota

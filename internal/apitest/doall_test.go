@@ -163,3 +163,80 @@ func TestDoAll_MaxHold_CountsFromLastGrant(t *testing.T) {
 		}, lock.MaxHold(3*time.Second)), lock.ErrLost)
 	})
 }
+
+func TestDoAll_MaxWaitOfTheLocker_LimitsTheWholeWait(t *testing.T) {
+	const step = 900 * time.Millisecond
+	for name, wrap := range map[string]func(lock.Locker) lock.Locker{
+		"plain":   func(l lock.Locker) lock.Locker { return l },
+		"wrapped": func(l lock.Locker) lock.Locker { return wrapper{l} },
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			s := memory.NewStore()
+			l := wrap(lockerOn(t, s, lock.MaxWait(time.Second)))
+			holdInTurn := func() time.Time {
+				time.Sleep(time.Minute)
+				for i, name := range cartNames {
+					holdFor(t, inMemory(t, s), name, time.Duration(i+1)*step)
+				}
+				return time.Now()
+			}
+			began := holdInTurn()
+			wantErr(t, name, doCart(t, l, context.Cause), lock.ErrHeld)
+			wantElapsed(t, began, time.Second, time.Second)
+
+			holdInTurn()
+			wantErr(t, name+", with a longer MaxWait", doCart(t, l, context.Cause, lock.MaxWait(4*step)))
+			holdInTurn()
+			wantErr(t, name+", All", errorOf(lock.All(t.Context(), l, cartNames)))
+		})
+	}
+}
+
+// The wait ends in each phase of the requests that follow the grant of the held name.
+func TestDoAll_TimeIsUpAfterAWait_ReportsTheHolder(t *testing.T) {
+	for _, c := range []struct {
+		held             string
+		wrapped, maxWait bool
+	}{{"a", false, false}, {"a", false, true}, {"a", true, false}, {"b", false, true}, {"b", true, true}} {
+		for limit := time.Second + time.Millisecond; limit < time.Second+5*roundTrip; limit += roundTrip / 4 {
+			virtualtime.Test(t, func(t *testing.T) {
+				s := memory.NewStore()
+				l := lockerOn(t, distant(s), lock.Observe(func(_ context.Context, e lock.Event) {
+					if errors.Is(e.Err, lock.ErrUnavailable) {
+						t.Errorf("%+v, after %v: the Observer got %v", c, limit, e.Err)
+					}
+				}))
+				if c.wrapped {
+					l = wrapper{l}
+				}
+				holdFor(t, inMemory(t, s), c.held, time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				var opts []lock.Option
+				if c.maxWait {
+					ctx = t.Context()
+					opts = append(opts, lock.MaxWait(limit))
+				}
+				err := fencedOn(t, l).DoAll(ctx, cartNames, func(context.Context, map[string]lock.Token) error { return nil }, opts...)
+				held, _ := errors.AsType[*lock.HeldError](err)
+				namesHolder := held != nil && held.Name == c.held && !errors.Is(err, lock.ErrUnavailable)
+				if err != nil && !namesHolder {
+					t.Errorf("%+v, after %v: %v", c, limit, err)
+				}
+			})
+		}
+	}
+}
+
+func TestDoAll_OutageAfterAShortWait_IsUnavailable(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := distant(memory.NewStore())
+		s.silentFor(time.Minute, "c")
+		holdFor(t, inMemory(t, s.Store), "a", 100*time.Millisecond)
+		err := doCart(t, lockerOn(t, s), context.Cause, lock.MaxWait(time.Second))
+		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrHeld) {
+			t.Errorf("got %v, want only an outage", err)
+		}
+		time.Sleep(time.Minute)
+	})
+}

@@ -63,6 +63,18 @@ type DialReporter interface {
 	WasConnecting(d time.Duration) bool
 }
 
+// FullError is the error of a claim on a store that has no room for further locks. The engine refuses
+// a call for more names than Capacity, instead of waiting for room.
+type FullError struct {
+	Capacity int    // how many locks all clients together can hold
+	Err      error  // matches driver.ErrUnavailable
+	Remedy   string // how to raise the capacity
+}
+
+func (e *FullError) Error() string { return e.Err.Error() + ": " + e.Remedy }
+
+func (e *FullError) Unwrap() error { return e.Err }
+
 // LabelReporter is the Data of a claim on a store that can publish only a limited number of owners.
 type LabelReporter interface {
 	// IsLabelMissing reports whether c is granted and asks for a label, but the store could not
