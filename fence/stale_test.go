@@ -12,19 +12,20 @@ func TestStaleError_DistanceOfTheTokens_DecidesTheAdvice(t *testing.T) {
 	const now, minute = 1798e12, 60e6
 	for name, c := range map[string]struct {
 		presented, highest lock.Token
-		retry, base        bool
+		retry              bool
 	}{
-		"a pause on Redis":       {now, now + 10*minute, true, false},
-		"a pause on etcd":        {5000, 5020, true, false},
-		"a new ZooKeeper leader": {7<<32 + 9, 8<<32 + 1, true, false},
-		"the highest is unknown": {now, 0, true, false},
-		"an empty etcd":          {3, 5000, true, true},
-		"a base from yesterday":  {now, now + 24*60*minute, true, true},
-		"no base after a move":   {3, now, false, true},
-		"back on the old store":  {now, 19e14 + 3, false, true},
+		"a pause on Redis":                           {now, now + 10*minute, true},
+		"a pause on etcd":                            {5000, 5020, true},
+		"a new ZooKeeper leader":                     {7<<32 + 9, 8<<32 + 1, true},
+		"the highest is unknown":                     {now, 0, true},
+		"a Postgres upgraded by logical replication": {0x3_0000_0000, 0x4_0000_0000, true},
+		"an empty etcd":                              {3, 5000, true},
+		"a base from yesterday":                      {now, now + 24*60*minute, true},
+		"no base after a move":                       {3, now, false},
+		"back on the old store":                      {now, 19e14 + 3, false},
 	} {
 		text := (&fence.StaleError{Resource: "a", Presented: c.presented, Highest: c.highest}).Error()
-		if strings.Contains(text, "retry") != c.retry || strings.Contains(text, "token_base") != c.base {
+		if strings.Contains(text, "retry") != c.retry || !strings.Contains(text, "token_base") {
 			t.Errorf("%s: %s", name, text)
 		}
 	}

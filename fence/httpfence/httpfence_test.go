@@ -82,6 +82,7 @@ func TestMiddleware(t *testing.T) {
 			t.Errorf("%s with %q: %d, highest %q; want %d, %q", c.path, c.header, res.StatusCode, res.Header.Get(HighestHeader), c.want, c.highest)
 		}
 	}
+	stale := &fence.StaleError{Resource: "a", Presented: 5}
 	secret := errors.New("a secret of the database's")
 	for _, c := range []struct {
 		err  error
@@ -91,7 +92,7 @@ func TestMiddleware(t *testing.T) {
 		{secret, 503, "cannot check the fencing token\n"},
 		{fence.ErrStale, 412, "stale fencing token\n"}, // as Raiser says
 		{fmt.Errorf("%w: %w", fence.ErrStale, secret), 412, "stale fencing token\n"},
-		{fmt.Errorf("%w: %w", secret, &fence.StaleError{Resource: "a", Presented: 5}), 412, "stale fencing token: token 5 for \"a\", the storage has seen a higher one; reacquire the lock and retry\n"},
+		{fmt.Errorf("%w: %w", secret, stale), 412, stale.Error() + "\n"},
 	} {
 		r.err = c.err
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url+"?sku=a", nil)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -118,6 +120,48 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 		api.refuses(t, 10)
 		must(t, api.raise(t, 12))
 		worker.refuses(t, 11)
+	})
+}
+
+// The second service does what the error says.
+func TestUnrelatedServices_Advice_StopsNeither(t *testing.T) {
+	t.Parallel()
+	p := testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true})
+	exec(t, connect(t, "pgx", p.URL()), `CREATE ROLE shop LOGIN; CREATE SCHEMA AUTHORIZATION shop;
+		CREATE ROLE billing LOGIN; CREATE SCHEMA AUTHORIZATION billing; CREATE ROLE worker LOGIN`)
+	as := func(role string) *sql.DB { return connect(t, "pgx", "postgres://"+role+"@"+p.Addr()+"/postgres") }
+	shop := sqlWriter(t, fence.Postgres, as("shop"))
+	must(t, shop.migrate())
+	must(t, shop.raise(t, 6))
+
+	refusal := fmt.Sprint(fence.Postgres.Migrate(t.Context(), as("billing")))
+	advised := regexp.MustCompile(`Table\("(.*?)"\)`).FindStringSubmatch(refusal)
+	if advised == nil {
+		t.Fatalf("no advice in %q", refusal)
+	}
+	billing := sqlWriter(t, fence.Postgres.Table(advised[1]), as("billing"))
+	must(t, billing.migrate())
+	must(t, billing.raise(t, 1))
+	must(t, shop.raise(t, 7))
+
+	exec(t, as("shop"), "GRANT USAGE ON SCHEMA shop TO worker; GRANT SELECT, INSERT, UPDATE ON interlock_fence TO worker")
+	worker := sqlWriter(t, fence.Postgres.Table("shop.interlock_fence"), as("worker"))
+	must(t, worker.migrate())
+	worker.refuses(t, 6)
+	must(t, worker.raise(t, 8))
+	shop.refuses(t, 7)
+}
+
+func TestTwoTables_EitherHasTheGreaterToken_IsStale(t *testing.T) {
+	t.Parallel()
+	onPostgres(t, nil, func(t *testing.T, p *testserver.Postgres, open func(string) writer) {
+		admin, w := connect(t, "pgx", p.URL()), open(p.URL())
+		must(t, w.migrate())
+		exec(t, admin, "CREATE SCHEMA AUTHORIZATION postgres;"+fence.Postgres.Table("postgres.interlock_fence").Schema())
+		for _, schema := range []string{"public", "postgres"} { // the older table, then the newer
+			exec(t, admin, "TRUNCATE public.interlock_fence, postgres.interlock_fence; INSERT INTO "+schema+".interlock_fence VALUES ('r', 6)")
+			w.refuses(t, 5)
+		}
 	})
 }
 
