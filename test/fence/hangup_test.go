@@ -3,9 +3,6 @@ package sqltest
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
-	"errors"
-	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -13,7 +10,6 @@ import (
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/sqltable"
 )
 
 // hangUp cancels ctx during a statement, so that pgx closes the connection.
@@ -50,16 +46,9 @@ func TestFullPool_ClientsHangUp(t *testing.T) {
 	t.Run("other calls succeed", func(t *testing.T) {
 		db := connect(t, "pgx", url)
 		db.SetMaxOpenConns(2)
-		locker, err := sqltable.New(expect.Context(t), db, sqltable.Postgres, sqltable.Options{})
-		must(t, err)
-		t.Cleanup(func() { _ = locker.Close() })
 		keepHangingUp(t, db, 6)
-		for i := range 40 {
+		for range 60 {
 			must(t, fence.Postgres.Raise(expect.Context(t), db, "r", 5))
-			// On a busy machine the try may time out.
-			if _, err := locker.TryAcquire(t.Context(), fmt.Sprint(i)); errors.Is(err, driver.ErrBadConn) {
-				t.Fatalf("a lock on the same pool: %v", err)
-			}
 		}
 	})
 

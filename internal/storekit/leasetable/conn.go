@@ -10,7 +10,6 @@ import (
 
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/sqltx"
 )
 
 // AddressTimeout limits a login at one of several addresses, so that a silent one leaves time for the next.
@@ -44,7 +43,7 @@ type Source struct {
 func Borrow(db *sql.DB) Source {
 	const unlimited = 1 << 20 // db has its own limit
 	return Source{shared: db, Size: unlimited, Close: func() {}, Connect: func(ctx context.Context) (Conn, error) {
-		conn, err := sqltx.Conn(ctx, db)
+		conn, err := db.Conn(ctx)
 		return SQLConn{Conn: conn}, err
 	}}
 }
