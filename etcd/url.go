@@ -35,6 +35,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
+	urltls.LoadSystemCAs(ctx, config.TLS)
 	endpoints := strings.Join(config.Endpoints, ",")
 	client, err := transport.Dial(ctx, config, o.keyPrefix())
 	if err != nil {

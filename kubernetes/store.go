@@ -17,7 +17,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 // store is the lease store on Leases, with its checks for "interlock doctor".
@@ -37,6 +39,9 @@ type leases struct {
 
 // newStore owns c, and closes it after an error.
 func newStore(ctx context.Context, c *conn, o Options) (driver.Store, error) {
+	if c.client.Get().URL().Scheme == "https" {
+		urltls.LoadSystemCAs(ctx, httpconn.TLSConfig(c.transport))
+	}
 	l := &leases{conn: c, namespace: o.Namespace}
 	err := lease.CheckPrefix(o.Prefix)
 	switch {

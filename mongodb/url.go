@@ -50,6 +50,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	urltls.LoadSystemCAs(ctx, o.TLSConfig)
 	c, err := connect(o)
 	if err != nil {
 		return nil, err

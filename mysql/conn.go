@@ -3,11 +3,13 @@ package mysql
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
+	"net/url"
 	"regexp"
 	"strings"
 	"time"
@@ -77,6 +79,18 @@ func lockConfig(config *client.Config) *client.Config {
 	config.Logger = &client.NopLogger{}                           // the errors contain what it would print
 	maps.DeleteFunc(config.Params, func(name, _ string) bool { return unsafeVariable.MatchString(name) })
 	return config
+}
+
+// tlsConfigOf returns the TLS configuration that the driver will use, or nil.
+func tlsConfigOf(config *client.Config) *tls.Config {
+	if config.TLS != nil {
+		return config.TLS
+	}
+	named, err := client.ParseDSN("/?tls=" + url.QueryEscape(config.TLSConfig)) // only the driver knows the registered names
+	if err != nil {
+		return nil
+	}
+	return named.TLS
 }
 
 // attachDialer makes config connect through a new Dialer, which the caller must close. probe is

@@ -19,6 +19,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/label"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
@@ -60,6 +61,7 @@ func newStore(ctx context.Context, config *client.Config, o Options) (*Store, er
 	if config.DialFunc == nil && !slices.Contains([]string{"", "tcp", "tcp4", "tcp6", "unix"}, config.Net) {
 		return nil, fmt.Errorf("%w: network %q requires Config.DialFunc; RegisterDialContext is not supported", lock.ErrInvalid, config.Net)
 	}
+	urltls.LoadSystemCAs(ctx, tlsConfigOf(config))
 	s := &Store{config: lockConfig(config), prefix: o.Prefix, readers: make(chan struct{}, maxReaders), sessions: make(map[time.Duration]*session)}
 	s.dialer = attachDialer(s.config, nil) // verifyLoop decides when a session ends
 	s.life, s.stop = context.WithCancel(context.Background())

@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 func init() { driver.Register(openTable, "mysql+table", "mysqls+table", "mariadb+table") }
@@ -39,6 +40,7 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if _, err := client.NewConnector(config); err != nil {
 		return nil, fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
 	}
+	urltls.LoadSystemCAs(ctx, tlsConfigOf(config))
 	d := attachDialer(config, nil)
 	return leasetable.Open(ctx, leasetable.Source{
 		Size: tableConns, Dialer: d, Close: d.Close, Permanent: isPermanent, URLFindings: findings,

@@ -58,6 +58,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 // Options are the settings for [New]. The zero value is ready to use.
@@ -168,6 +169,7 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 		if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {
 			return nil, err
 		}
+		urltls.LoadSystemCAs(ctx, redisconn.TLSConfig(client))
 	}
 	hooked := owned == nil && redisconn.MayHaveHooks(client)
 	s.masters, _ = redisconn.Unwrap(client).(*goredis.ClusterClient)

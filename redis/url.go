@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 func init() { driver.Register(open, "redis", "rediss", "valkey", "valkeys", "unix") }
@@ -40,6 +41,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
+	urltls.LoadSystemCAs(ctx, a.TLS)
 	client := a.client(!o.AllowEviction)
 	b, err := newStore(ctx, client.UniversalClient, o, client)
 	if err != nil {

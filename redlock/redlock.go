@@ -50,6 +50,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 )
 
@@ -178,6 +179,9 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	keyspace, err := redisconn.NewKeyspace(o.Prefix, o.RawKeys)
 	if err != nil {
 		return nil, err
+	}
+	for _, c := range clients {
+		urltls.LoadSystemCAs(ctx, c.Options().TLSConfig)
 	}
 	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
 	s.keyspace = keyspace

@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 func init() { driver.Register(open, "redlock", "redlocks") }
@@ -51,6 +52,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	urltls.LoadSystemCAs(ctx, access.TLS)
 	var clients []*goredis.Client
 	dialer := access.OpenDialer(dialTimeout)
 	closeAll := func() error {

@@ -1,12 +1,16 @@
 package s3
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"net/http"
 	"net/http/httptrace"
 	"sync/atomic"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/interlock-go/lock/internal/base/backoff"
@@ -76,4 +80,20 @@ func (c *conn) probe(ctx context.Context, b *bucket) error {
 func (c *conn) close() {
 	c.dialer.Close()
 	c.transport.Load().CloseIdleConnections()
+}
+
+// tlsConfigOf returns the TLS configuration of a client, or nil if it has none or does not show it.
+func tlsConfigOf(o awss3.Options) *tls.Config {
+	if isPlainHTTP(aws.ToString(o.BaseEndpoint)) {
+		return nil
+	}
+	switch c := o.HTTPClient.(type) {
+	case *conn:
+		return httpconn.TLSConfig(c.transport.Load())
+	case *awshttp.BuildableClient:
+		return httpconn.TLSConfig(c.GetTransport())
+	case *http.Client:
+		return httpconn.TLSConfig(cmp.Or(c.Transport, http.DefaultTransport))
+	}
+	return nil
 }

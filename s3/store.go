@@ -22,6 +22,7 @@ import (
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 // maxRecordSize has room for 1,000 holders with the longest owners.
@@ -81,6 +82,7 @@ func newBucket(client awss3.Options, o Options) *bucket {
 
 // newStore owns b, and closes it after an error.
 func newStore(ctx context.Context, b *bucket) (driver.Store, error) {
+	urltls.LoadSystemCAs(ctx, tlsConfigOf(b.client.Options()))
 	identity, err := b.checkServer(ctx)
 	s := &store{bucket: b, identity: identity}
 	if err == nil && !contract.IsReadOnly(ctx) {

@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
@@ -50,6 +51,7 @@ func newStore(ctx context.Context, servers []string, o Options, lookup dialer.Lo
 	if err := o.check(); err != nil {
 		return nil, err
 	}
+	urltls.LoadSystemCAs(ctx, o.TLS)
 	client, err := zkclient.New(servers, zkclient.Config{Prefix: o.Prefix, Tick: o.Tick, User: o.User, Password: o.Password, TLS: o.TLS, Lookup: lookup})
 	if err != nil {
 		return nil, err

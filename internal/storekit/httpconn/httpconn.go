@@ -8,6 +8,7 @@
 package httpconn
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -155,4 +156,16 @@ func (m *Monitor) endAbandoned() {
 		default:
 		}
 	}
+}
+
+// TLSConfig returns the configuration that t uses for HTTPS, or nil if t does not show it. It looks
+// behind the wrappers of Kubernetes' client.
+func TLSConfig(t http.RoundTripper) *tls.Config {
+	switch t := t.(type) {
+	case *http.Transport:
+		return cmp.Or(t.Clone().TLSClientConfig, new(tls.Config)) // without Clone, this would race with t's first request
+	case interface{ WrappedRoundTripper() http.RoundTripper }:
+		return TLSConfig(t.WrappedRoundTripper())
+	}
+	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	goredis "github.com/redis/go-redis/v9"
+
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
@@ -86,4 +88,15 @@ func speaksTLS(err error) bool {
 	var certificate *tls.CertificateVerificationError
 	var alert tls.AlertError
 	return errors.As(err, &certificate) || errors.As(err, &alert)
+}
+
+// TLSConfig returns the TLSConfig in the options of a user's client, or nil.
+func TLSConfig(client goredis.UniversalClient) *tls.Config {
+	switch c := Unwrap(client).(type) {
+	case *goredis.Client:
+		return c.Options().TLSConfig
+	case *goredis.ClusterClient:
+		return c.Options().TLSConfig
+	}
+	return nil
 }

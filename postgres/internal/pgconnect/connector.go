@@ -91,6 +91,7 @@ func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgCo
 	if err != nil {
 		return nil, err
 	}
+	loadSystemCAs(ctx, config)
 	config.OnNotice = o.OnNotice
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = o.ApplicationName

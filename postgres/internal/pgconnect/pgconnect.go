@@ -21,6 +21,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 // callbackTimeout limits the user's connect hooks.
@@ -42,6 +43,14 @@ func ConfigOf(ctx context.Context, pool *pgxpool.Config) (*pgx.ConnConfig, error
 		return nil, fmt.Errorf("%w: BeforeConnect: %w", lock.ErrUnavailable, err)
 	}
 	return config, nil
+}
+
+// loadSystemCAs precedes each login, since BeforeConnect may turn TLS on.
+func loadSystemCAs(ctx context.Context, config *pgconn.Config) {
+	urltls.LoadSystemCAs(ctx, config.TLSConfig)
+	for _, fallback := range config.Fallbacks {
+		urltls.LoadSystemCAs(ctx, fallback.TLSConfig)
+	}
 }
 
 // transport is a store's [dialer.Dialer]. BeforeConnect may give each login different dial and

@@ -61,6 +61,7 @@ func (tc *tableConnector) login(ctx context.Context, want target) (leasetable.Co
 	if err != nil {
 		return nil, err
 	}
+	loadSystemCAs(ctx, &config.Config)
 	tc.useDialer(&config.Config)
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec
 	config.StatementCacheCapacity = 256
