@@ -75,11 +75,35 @@ func (st *store) observeServer(server, timeline string) {
 	if was == "" || was == timeline {
 		return
 	}
+	st.warn("lock: Postgres timeline changed (failover): if commits may have been lost, raise token_base above the highest token that the storage has seen",
+		"was", was, "is", timeline)
+}
+
+// observeToken records a granted token, and warns if it is the first of a new server and below an
+// earlier one. It compares no other tokens, because concurrent grants arrive in any order.
+func (st *store) observeToken(server string, token int64) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.highestToken = max(st.highestToken, token)
+	firstOfNewServer := server == st.server && server != st.checkedServer
+	if !firstOfNewServer {
+		return
+	}
+	st.checkedServer = server
+	if gap := st.highestToken - token; gap > 0 {
+		st.bg.Go(func() { // the caller holds its session's mutex
+			st.warn("lock: Postgres fencing tokens went backwards: raise token_base above the highest token that the storage has seen (see docs/production.md#raise-the-token-base)",
+				"by", gap)
+		})
+	}
+}
+
+// warn logs a warning. It does not wait long for a Logger that hangs.
+func (st *store) warn(message string, args ...any) {
 	ctx, cancel := context.WithTimeout(st.life, time.Second)
 	defer cancel()
 	_ = await.Err(ctx, func() error {
-		st.o.Logger.Warn("lock: Postgres timeline changed (failover): if commits may have been lost, raise token_base above the highest token that the storage has seen",
-			"was", was, "is", timeline)
+		st.o.Logger.Warn(message, args...)
 		return nil
 	})
 }
