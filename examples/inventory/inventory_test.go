@@ -35,6 +35,7 @@ func TestInventory(t *testing.T) {
 		t.Run("no oversale", s.noOversale)
 		t.Run("commands", s.commands)
 		t.Run("cart over HTTP", s.cartOverHTTP)
+		t.Run("spellings", s.spellings)
 	}
 	storetest.Run(t, func(t *testing.T, store *storetest.Store) { test(t, store.URL) })
 	t.Run("table", func(t *testing.T) { test(t, strings.Replace(databaseURL, "://", "+table://", 1)+"&table=locks.lease") })
@@ -169,6 +170,17 @@ func (s shop) cartOverHTTP(t *testing.T) {
 	s.wantSoldOut(ctx, t, desk, 1)
 }
 
+// Another spelling of a SKU is another lock, so it must not reach the same row.
+func (s shop) spellings(t *testing.T) {
+	ctx, sku := s.stock(t, 1)
+	service := s.instance(t, s.repo)
+	for _, spelling := range []string{strings.ToLower(sku), sku + " "} {
+		must(t, service.Restock(ctx, spelling, 5))
+	}
+	must(t, service.Reserve(ctx, "order", Cart{sku: 1}))
+	s.wantSoldOut(ctx, t, sku, 1)
+}
+
 // configWith copies locks.yaml, and changes only its URLs.
 func configWith(t *testing.T, url string) string {
 	t.Helper()
@@ -185,7 +197,7 @@ func (s shop) instance(t *testing.T, repo Repository, opts ...lock.SetupOption) 
 	locks, err := openLocks(t.Context(), s.configFile, opts...)
 	must(t, err)
 	t.Cleanup(func() { locks.Close() })
-	service, err := NewService(repo, locks)
+	service, err := configuredService(repo, locks)
 	must(t, err)
 	return service
 }

@@ -79,7 +79,7 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 		return err
 	}
 	defer locks.Close()
-	service, err := NewService(repo, locks)
+	service, err := configuredService(repo, locks)
 	if err != nil {
 		return err
 	}
@@ -139,4 +139,17 @@ func openLocks(ctx context.Context, path string, opts ...lock.SetupOption) (*con
 		return nil, err
 	}
 	return c.Open(ctx, opts...)
+}
+
+// configuredService fails unless locks has "stock" for correctness and "reports" for efficiency.
+func configuredService(repo Repository, locks *config.Set) (*Service, error) {
+	stock, err := locks.Fenced("stock")
+	if err != nil {
+		return nil, err
+	}
+	reports, err := locks.Locker("reports")
+	if err != nil {
+		return nil, err
+	}
+	return NewService(repo, stock, reports), nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/config"
 )
 
 // Errors of a Service.
@@ -42,20 +41,14 @@ type Service struct {
 	reports lock.Locker
 }
 
-// NewService fails unless locks has "stock" for correctness and "reports" for efficiency.
-func NewService(repo Repository, locks *config.Set) (*Service, error) {
-	stock, err := locks.Fenced("stock")
-	if err != nil {
-		return nil, err
-	}
-	reports, err := locks.Locker("reports")
-	if err != nil {
-		return nil, err
-	}
-	return &Service{repo: repo, stock: stock, reports: reports}, nil
+// NewService returns a Service that locks stock for correctness, and reports for efficiency.
+func NewService(repo Repository, stock *lock.FencedLocker, reports lock.Locker) *Service {
+	return &Service{repo: repo, stock: stock, reports: reports}
 }
 
 // resource names both the lock and the fence of a SKU: only tokens of one lock are ordered.
+// Postgres compares the column sku exactly, as locks compare names. With citext, uuid or MySQL's
+// default collation, normalize the SKU first, or one row would have several locks.
 func resource(sku string) string { return "sku:" + sku }
 
 // Reserve sets the whole cart aside for an order, or nothing. It is idempotent, so retry it after
