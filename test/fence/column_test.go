@@ -20,7 +20,7 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// updateStock is the recipe in docs/fencing.md.
+// updateStock is the recipe in docs/fencing-details.md.
 func updateStock(ctx context.Context, db *sql.DB, sku string, token lock.Token, change func(n int) (int, error)) error {
 	if err := fence.Presentable(sku, token); err != nil {
 		return err // lock.ErrNoToken for a lock without a token
@@ -53,7 +53,18 @@ func updateStock(ctx context.Context, db *sql.DB, sku string, token lock.Token, 
 	return tx.Commit()
 }
 
-const fencingPage = "../../docs/fencing.md"
+const (
+	fencingIntro = "../../docs/fencing.md"
+	fencingPage  = "../../docs/fencing-details.md"
+)
+
+// These patterns find the SQL samples in fencingIntro.
+const (
+	addTokenColumn = `ALTER TABLE stock .*;`
+	usualWrite     = `UPDATE stock SET n = .*, last_token = .*;`
+	columnRead     = `UPDATE stock SET last_token = .*;`
+	columnWrite    = `UPDATE stock SET n = \S+ WHERE .*;`
+)
 
 // printed returns the first match of pattern in a file.
 func printed(t *testing.T, path, pattern string) string {
@@ -65,13 +76,6 @@ func printed(t *testing.T, path, pattern string) string {
 		t.Fatalf("%s has no match of %s", path, pattern)
 	}
 	return match
-}
-
-func TestOwnColumn_PageHasTheTestedCode(t *testing.T) {
-	const recipe = `(?ms)^func updateStock\(.*?^}`
-	if want := printed(t, "column_test.go", recipe); printed(t, fencingPage, recipe) != want {
-		t.Errorf("%s must have:\n%s", fencingPage, want)
-	}
 }
 
 // editingConnector changes each statement as the page tells its reader to.
@@ -122,8 +126,9 @@ type stockModel struct {
 func (stockModel) TableName() string { return "stock" }
 
 func testOwnColumn(t *testing.T, create func(*testing.T) *database) {
+	t.Run("statements", func(t *testing.T) { testColumnStatements(t, create(t)) })
 	for name, addColumn := range map[string]func(*testing.T, *database){
-		"ALTER TABLE": func(t *testing.T, d *database) { exec(t, d.DB, printed(t, fencingPage, `ALTER TABLE stock .*`)) },
+		"ALTER TABLE": func(t *testing.T, d *database) { exec(t, d.DB, printed(t, fencingIntro, addTokenColumn)) },
 		"GORM": func(t *testing.T, d *database) {
 			if d.SQL == fence.SQLite { // see openGORM: AutoMigrate would look for the column in MySQL's catalog
 				must(t, openGORM(t, d, false).Migrator().AddColumn(&stockModel{}, "LastToken"))
