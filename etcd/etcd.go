@@ -100,6 +100,9 @@ func (o *Options) keyPrefix() string {
 // Set the client's DialKeepAliveTime and DialKeepAliveTimeout, or a silent connection can cost
 // locks. If an endpoint leads to another cluster, the Locker accepts no lock from it, but that
 // cluster gets the client's login, and its errors can fail a try or end a lock early.
+//
+// The client does not show its TLS settings. If it trusts the system's CAs, call
+// [crypto/x509.SystemCertPool] first: under a CPU limit, loading them can outlast New's timeout.
 func New(ctx context.Context, client *clientv3.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
 	st, err := NewBackend(ctx, client, o)
 	if err != nil {

@@ -3,11 +3,8 @@ package etcd
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"reflect"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +18,6 @@ import (
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 type store struct {
@@ -69,7 +65,6 @@ func storeOnClient(ctx context.Context, client *clientv3.Client, o Options) (*st
 	if client.KV == nil || client.Lease == nil || client.Watcher == nil {
 		return nil, fmt.Errorf("%w: client has no connection", lock.ErrInvalid)
 	}
-	urltls.LoadSystemCAs(ctx, tlsConfigOf(client))
 	wrapped, err := transport.Wrap(ctx, client, o.keyPrefix())
 	if err != nil {
 		return nil, err
@@ -206,19 +201,4 @@ func (st *store) Close() error {
 	st.end()
 	defer st.bg.Close() // its tasks may wait for requests, which end with the client
 	return st.client.Close()
-}
-
-// tlsConfigOf returns the TLS configuration of a user's client, or nil if it finds none. The client
-// does not export its Config.
-func tlsConfigOf(client *clientv3.Client) *tls.Config {
-	field := reflect.ValueOf(client).Elem().FieldByName("cfg")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[clientv3.Config]() {
-		return nil
-	}
-	config := (*clientv3.Config)(field.Addr().UnsafePointer())
-	usesDefaults := config.TLS == nil && len(config.Endpoints) > 0 && strings.HasPrefix(config.Endpoints[0], "https://")
-	if usesDefaults {
-		return new(tls.Config)
-	}
-	return config.TLS
 }

@@ -12,10 +12,8 @@ import (
 	mysqlclient "github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgxpool"
 	goredis "github.com/redis/go-redis/v9"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
-	"go.uber.org/zap"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
@@ -23,8 +21,6 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/etcd"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/kubernetes"
 	"github.com/interlock-go/lock/mongodb"
@@ -54,22 +50,6 @@ var ownClients = map[string]func(ctx context.Context, url string) (lock.Locker, 
 	},
 	"redlock": func(ctx context.Context, url string) (lock.Locker, error) {
 		return redlock.New(ctx, redisClients(url), redlock.Options{})
-	},
-	"etcd": func(ctx context.Context, url string) (lock.Locker, error) {
-		u, err := driver.ParseURL(url)
-		if err != nil {
-			return nil, err
-		}
-		pair, err := tls.LoadX509KeyPair(u.Str("cert", ""), u.Str("key", ""))
-		if err != nil {
-			return nil, err
-		}
-		config := &tls.Config{Certificates: []tls.Certificate{pair}}
-		client, err := clientv3.New(clientv3.Config{Endpoints: addrsOf(url), TLS: config, Logger: zap.NewNop()})
-		if err != nil {
-			return nil, err
-		}
-		return etcd.New(ctx, client, etcd.Options{})
 	},
 	"zookeeper": func(ctx context.Context, url string) (lock.Locker, error) {
 		return zookeeper.New(ctx, addrsOf(url), zookeeper.Options{TLS: new(tls.Config)})

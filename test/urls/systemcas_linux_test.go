@@ -208,9 +208,10 @@ func TestOpen_SlowSystemCAs(t *testing.T) {
 	var unaffected []opening
 	for _, setup := range []string{"zookeeper", "etcd", "redis", "redis-sentinel", "redis-cluster", "redlock"} {
 		url, ca := deployWithTLS(t, setup)
-		loads.start(t, ca,
-			opening{Name: setup, URL: url},
-			opening{Name: setup + "-client", URL: url, Client: setup, DialsEarly: setup == "etcd"})
+		loads.start(t, ca, opening{Name: setup, URL: url})
+		if setup != "etcd" { // see etcd.New
+			loads.start(t, ca, opening{Name: setup + "-client", URL: url, Client: setup})
+		}
 		unaffected = append(unaffected, opening{Name: setup, URL: catalog.WithQuery(url, "ca="+ca)})
 	}
 
