@@ -42,6 +42,12 @@ var (
 	serveTenant func(ctx context.Context, name string, t leader.Term) error
 	sell func(ctx context.Context, tx *sql.Tx, sku string) error
 	testCheckout func(t *testing.T, l lock.Locker)
+	orm *gorm.DB
+	cart map[string]int
+	tokens map[string]lock.Token
+	deduct func(ctx context.Context, tx *sql.Tx, cart map[string]int) error
+	deductWithPgx func(ctx context.Context, tx pgx.Tx, cart map[string]int) error
+	deductWithGORM func(tx *gorm.DB, cart map[string]int) error
 )
 `
 
@@ -59,6 +65,7 @@ var importsOf = map[string]string{
 	"sqltable": "github.com/interlock-go/lock/sqltable",
 	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
 	"maps": "maps", "slices": "slices",
+	"pgx": "github.com/jackc/pgx/v5", "pgxfence": "github.com/interlock-go/lock/fence/pgxfence", "gorm": "gorm.io/gorm",
 }
 
 // TestGoCompiles compiles the Go of all pages.
