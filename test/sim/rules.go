@@ -170,7 +170,7 @@ func (w *World) refused(a *call, err error) {
 	case errors.Is(err, lock.ErrUnavailable):
 		// A caller who left soon has given the servers no time to answer: his request waits
 		// until the one before it has given up on a server that is away.
-		quiet := now.Sub(w.calm(a.c, w.quorum()))
+		quiet := now.Sub(w.calmMajority(a.c))
 		rule := RuleTrue
 		if left {
 			rule = RuleLast
@@ -229,6 +229,19 @@ func (w *World) calm(c *client, n int) time.Time {
 	}
 	sortTimes(at)
 	return at[n-1]
+}
+
+// calmMajority is calm for a majority, without the servers whose clocks are skewed. Those are
+// always a minority.
+func (w *World) calmMajority(c *client) time.Time {
+	var at []time.Time
+	for _, l := range c.links {
+		if !l.server.isSkewed() {
+			at = append(at, later(l.calm(), l.staleUntil()))
+		}
+	}
+	sortTimes(at)
+	return at[w.quorum()-1]
 }
 
 func sortTimes(at []time.Time) { slices.SortFunc(at, time.Time.Compare) }
@@ -290,7 +303,8 @@ func (w *World) examine(name string, seen []look, now time.Time) {
 			free := make([]time.Time, len(seen))
 			for i, at := range seen {
 				free[i] = now.Add(time.Hour)
-				if at.label == "" || at.label == a.label {
+				available := at.label == "" || at.label == a.label
+				if available && !w.servers[i].isSkewed() {
 					free[i] = later(later(at.since, a.began), a.c.links[i].calm())
 					if now.Sub(a.c.links[i].staleUntil()) < staleBound {
 						free[i] = free[i].Add(staleBound)

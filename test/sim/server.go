@@ -141,6 +141,13 @@ func (s *server) isWrong() bool {
 	return !s.leaped.IsZero()
 }
 
+// isSkewed reports whether the server's clock is so far off that Redlock gives it no vote.
+func (s *server) isSkewed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.offset.Abs() > 500*time.Millisecond
+}
+
 // quarantine is the longest TTL, counted from when a client first meets the
 // server after what has happened to it.
 const quarantine = 2 * maxTTL
