@@ -32,7 +32,8 @@ type claimState struct {
 	madeParent bool // it created the container
 	released   bool // markReleased has had its answer
 
-	retirement *time.Timer // see retireLater
+	retirement  *time.Timer    // see retireLater
+	deniedSince driver.Instant // see leaveDenied
 }
 
 // enter returns the claim's state. If the claim has none, or one in an ended session, it
@@ -59,7 +60,8 @@ func (st *store) enter(ctx context.Context, c *driver.Claim) (*claimState, error
 	return p, nil
 }
 
-// leave removes the claim from its session, once nothing of it is at the servers.
+// leave removes the claim from its session, once nothing of it is at the servers, or only the session's
+// end can remove it.
 func (p *claimState) leave() {
 	p.left.Do(func() {
 		if p.retirement != nil {

@@ -102,6 +102,16 @@ func (sc *serverConn) oldest() driver.Instant {
 	return sc.pinged
 }
 
+// cause returns why the serverConn broke, as far as the next attempt should know.
+func (sc *serverConn) cause() error {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if isLoginError(sc.err) {
+		return sc.err
+	}
+	return ErrBroken
+}
+
 func (sc *serverConn) useful() bool {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
@@ -221,6 +231,12 @@ func (sc *serverConn) dispatch(d *wire.Decoder) ([]byte, error) {
 	code := d.Int()
 	if d.Bad {
 		return nil, wire.ErrMalformed
+	}
+	switch { // the server hangs up after these
+	case code == codeAuthRequired:
+		return nil, loginError{codeError(code)}
+	case code == codeAuthFailed && xid == wire.XIDAuth: // not Answered: it may still carry out later requests
+		return nil, loginError{zk.ErrAuthFailed}
 	}
 	sc.mu.Lock()
 	defer sc.mu.Unlock()

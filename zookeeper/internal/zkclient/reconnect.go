@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
 )
 
@@ -24,9 +25,10 @@ func (s *Session) reconnectLoop() {
 	defer s.client.ensemble.sessions.Delete(s)
 	defer s.finish(errClosed)
 	server, _ := s.client.preferred.Load().(Endpoint)
-	var round []attempt  // the failures of this round
-	var next *serverConn // the replacement of the last connection
-	sure := true         // no server of this round is likely to answer the next one
+	var round []attempt             // the failures of this round
+	var next *serverConn            // the replacement of the last connection
+	sure := true                    // no server of this round is likely to answer the next one
+	var refusedSince driver.Instant // the first failed login since a connection worked
 	delay := backoff.Exponential{Min: 2 * minReconnectDelay, Max: time.Second}
 	for failures := 0; s.ctx.Err() == nil; {
 		if next == nil {
@@ -55,6 +57,7 @@ func (s *Session) reconnectLoop() {
 			useful := sc.useful() || time.Since(began) > RequestTimeout
 			if useful {
 				failures, round, sure = 0, nil, true
+				refusedSince = driver.Instant{}
 				delay.Reset()
 			}
 			if next != nil {
@@ -71,7 +74,17 @@ func (s *Session) reconnectLoop() {
 				server = server.nextIn(servers)
 				continue
 			}
-			err = ErrBroken
+			err = sc.cause()
+		}
+		// A server renews a session before it checks the login, but then lets it neither delete its
+		// nodes nor end. So endless attempts would block its locks for ever.
+		switch now := driver.Now(); {
+		case s.id == 0 || !isLoginError(err):
+		case refusedSince.IsZero():
+			refusedSince = now
+		case now.Sub(refusedSince) > s.timeout:
+			s.GiveUp(err)
+			return
 		}
 		foreign, _ := errors.AsType[foreignError](err)
 		round = append(round, attempt{server: server, origin: foreign.origin, err: err})

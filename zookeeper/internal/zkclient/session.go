@@ -80,10 +80,10 @@ func (s *Session) Err() error {
 }
 
 // Expired reports whether the servers have ended the session, and its nodes with it. A session
-// whose timeout they have shortened counts as expired too.
+// that was given up, or whose timeout they have shortened, counts as expired too.
 func (s *Session) Expired() bool {
 	why := s.Err()
-	return errors.Is(why, zk.ErrSessionExpired) || errors.Is(why, errSessionShortened)
+	return errors.Is(why, zk.ErrSessionExpired) || errors.Is(why, errSessionShortened) || errors.Is(why, errGivenUp)
 }
 
 // set changes fields that mu guards, and wakes those that wait for a change.
