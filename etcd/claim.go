@@ -61,6 +61,7 @@ type claimState struct {
 	keptAlive bool                 // both leases are kept alive, from beginWait to endWait
 	keepAlive *transport.KeepAlive // the lock lease's latest when the last request was built
 	left      sync.Once
+	abandoned sync.Once // or each retry of a denied release would move the other locks again
 
 	phase     claimPhase
 	rev       int64 // the key's create revision, which is the fencing token; 0 in claimNew and claimJoining
@@ -136,6 +137,14 @@ func (cs *claimState) leaveLeases() {
 	}
 }
 
+// abandonLeases lets a key expire that the user may not delete. On etcd 3.4 a user who may still
+// read can renew other claims, which would keep the shared leases alive for ever.
+func (cs *claimState) abandonLeases() {
+	for _, l := range cs.leases() {
+		l.abandon()
+	}
+}
+
 func (cs *claimState) leases() []*lease {
 	if cs.lock == nil {
 		return nil
@@ -180,6 +189,9 @@ func (cs *claimState) handleError(c *driver.Claim, err error) {
 	case c.Op == driver.Free: // a key that is left behind expires with its lease
 		for _, l := range cs.leases() {
 			l.pool.Retire(l)
+		}
+		if errors.Is(err, rpctypes.ErrPermissionDenied) {
+			cs.abandoned.Do(cs.abandonLeases)
 		}
 	case !cs.mayExist() && !errors.Is(err, rpctypes.ErrNoSpace):
 		c.State = driver.Gone

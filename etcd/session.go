@@ -25,6 +25,8 @@ type lease struct {
 	ttl     time.Duration
 	waiting atomic.Int32 // how many waiters need it kept alive
 
+	abandoned atomic.Bool // it must expire, even if waiters need it: see abandon
+
 	over context.Context // canceled when the lease can no longer be trusted
 	end  context.CancelFunc
 
@@ -32,7 +34,7 @@ type lease struct {
 	made     transport.Request // copies of the request that granted it
 
 	term        uint64                // the last raft term seen before it was granted
-	outdated    atomic.Bool           // a later term was seen: see renew.go
+	outdated    atomic.Bool           // a later term was seen (see renew.go), or it was abandoned
 	replacement atomic.Pointer[lease] // the lease to which its locks move once it is outdated
 	replacing   chan struct{}         // a semaphore: one replacement at a time
 
@@ -245,6 +247,13 @@ func (l *lease) lose() {
 	if l.pool != nil {
 		l.pool.Retire(l)
 	}
+}
+
+// abandon lets the lease expire although other claims use it. Held locks move to a replacement at
+// their next renewal, as after an election. Waiters join their queues again once it has expired.
+func (l *lease) abandon() {
+	l.abandoned.Store(true)
+	l.current().outdated.Store(true)
 }
 
 // bumpEpoch changes the lease's epoch key. Requests that were sent earlier but arrive later then

@@ -1,12 +1,15 @@
 package etcd
 
 import (
+	"context"
 	"errors"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -120,4 +123,84 @@ func TestTryAcquire_PasswordChanged(t *testing.T) {
 		_, err := l.TryAcquire(t.Context(), "n")
 		return err == nil
 	})
+}
+
+// withChangingRights returns Lockers of app and root, and a function that sets the permission of app.
+// It prefers an old etcd: 3.4 lets a user who may only read keep a lease alive, and 3.7 does not.
+func withChangingRights(t *testing.T) (app, root lock.Locker, permit func(permission string)) {
+	e := addUsers(t, testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, System: true, Args: []string{"--bcrypt-cost=4"}}))
+	as := func(user string) lock.Locker {
+		return openURL(t, "etcd://"+url.UserPassword(user, hard).String()+"@"+e.Addrs()[0]+"/app")
+	}
+	admin, err := clientv3.New(clientv3.Config{Endpoints: e.Addrs(), Username: "root", Password: hard, Logger: zap.NewNop()})
+	must(t, err)
+	t.Cleanup(func() { _ = admin.Close() })
+	return as("app"), as("root"), func(permission string) {
+		kind, err := clientv3.StrToPermissionType(permission)
+		must(t, err)
+		_, err = admin.RoleGrantPermission(expect.Context(t), "locks", "app/", clientv3.GetPrefixRangeEnd("app/"), kind)
+		must(t, err)
+	}
+}
+
+func wantReleaseDenied(t *testing.T, h *lock.Handle) {
+	t.Helper()
+	if err := h.Release(t.Context()); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		t.Fatalf("Release: got %v, want a denied permission", err)
+	}
+}
+
+// The keys of a holder and of a waiter cannot be deleted, and share their leases with another lock
+// and with other waiters.
+func TestRelease_DeniedKeyExpiresDespiteSharedLease(t *testing.T) {
+	t.Parallel()
+	app, root, permit := withChangingRights(t)
+	const ttl = 3 * time.Second
+	acquire := func(l lock.Locker, name string, ttl time.Duration) *lock.Handle {
+		h, err := l.Acquire(expect.Context(t), name, lock.TTL(ttl))
+		must(t, err)
+		return h
+	}
+	ctx, giveUp := context.WithCancel(expect.Context(t))
+	var waiters sync.WaitGroup
+	defer waiters.Wait()
+	defer giveUp()
+	waitBehindRoot := func(name string, ttl time.Duration) *lock.Handle {
+		h := acquire(root, name, time.Minute)
+		waiters.Go(func() { _, _ = app.Acquire(ctx, name, lock.TTL(ttl)) })
+		within(t, 30*time.Second, "a waiter for "+name, func() bool {
+			entries, _ := lock.Inspect(t.Context(), root, name)
+			return len(entries) == 2
+		})
+		return h
+	}
+	released := acquire(app, "released", ttl)
+	acquire(app, "other", ttl)
+	waitBehindRoot("same-ttl", ttl)
+	awaited := waitBehindRoot("awaited", time.Minute)
+	waitBehindRoot("other-ttl", time.Hour)
+
+	permit("read")
+	defer permit("readwrite") // for Close
+	wantReleaseDenied(t, released)
+	must(t, awaited.Release(t.Context()))
+	for _, name := range []string{"released", "awaited"} {
+		next(t, "the rival for "+name, acquireInBackground(t, root, name))
+	}
+}
+
+func TestRelease_BrieflyDeniedKeepsOtherLocks(t *testing.T) {
+	t.Parallel()
+	app, root, permit := withChangingRights(t)
+	released, err := app.Acquire(expect.Context(t), "released", lock.TTL(time.Minute))
+	must(t, err)
+	other, err := app.Acquire(expect.Context(t), "other", lock.TTL(time.Minute))
+	must(t, err)
+
+	permit("read")
+	wantReleaseDenied(t, released)
+	permit("readwrite")
+	next(t, "the rival", acquireInBackground(t, root, "released"))
+	must(t, other.Extend(t.Context(), other.TTL()))
+	must(t, other.Release(t.Context()))
 }
