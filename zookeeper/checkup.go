@@ -40,9 +40,12 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			continue
 		}
 		const why = "separate ensembles each grant the same lock"
-		if err := st.client.CheckSameEnsemble(ctx, serving[0], e); errors.Is(err, zkclient.ErrSeparate) {
+		switch err := st.client.CheckSameEnsemble(ctx, serving[0], e); {
+		case errors.Is(err, zkclient.ErrSeparate):
 			r.found(true, err.Error(), why, "list only the servers of one ensemble")
-		} else if err != nil {
+		case errors.Is(err, lock.ErrRefused):
+			r.found(false, err.Error(), "a Locker cannot fail over to a server that refuses its login", "give all servers the same logins")
+		case err != nil:
 			r.unchecked(fmt.Sprintf("whether %v and %v are in one ensemble: %v", serving[0], e, err), why, "compare the server.N lines of their zoo.cfg")
 		}
 	}

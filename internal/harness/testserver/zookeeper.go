@@ -42,11 +42,16 @@ type ZooKeeperOptions struct {
 	// srvr as the only four-letter command. The admin server stays off.
 	Stock bool
 
+	// With one of these, the members offer SASL logins: DIGEST-MD5 with these passwords by
+	// user, or Kerberos. See also [RequireSASL].
+	DigestUsers map[string]string
+	KDC         *KDC
+
 	// Settings are added to each member's configuration: "name=value".
 	Settings []string
 }
 
-func (o ZooKeeperOptions) needsProgram() bool { return o.Members > 1 || o.TLS }
+func (o ZooKeeperOptions) needsProgram() bool { return o.Members > 1 || o.TLS || o.offersSASL() }
 
 // ZooKeeper is an ensemble of one or more members.
 type ZooKeeper struct {
@@ -91,7 +96,7 @@ func StartZooKeeper(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, error)
 }
 
 func zooKeeperFromEnv(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, error) {
-	needsOwn := o.Own || o.Stock || o.Members > 1 || o.TLS || o.KeepContainers || o.Durable || len(o.Settings) > 0
+	needsOwn := o.Own || o.Stock || o.needsProgram() || o.KeepContainers || o.Durable || len(o.Settings) > 0
 	m, err := memberFromEnv(ctx, "INTERLOCK_ZOOKEEPER_ADDR", needsOwn, probeZooKeeper)
 	if err != nil {
 		return nil, err
@@ -101,7 +106,7 @@ func zooKeeperFromEnv(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, erro
 
 func startZooKeeperContainer(ctx context.Context, o ZooKeeperOptions) (*ZooKeeper, error) {
 	if o.needsProgram() {
-		return nil, unavailable("an ensemble or TLS needs a local ZooKeeper")
+		return nil, unavailable("an ensemble, TLS or SASL needs a local ZooKeeper")
 	}
 	m, err := startMemberContainer(ctx, imageOf("zookeeper"), probeZooKeeper, func(port int) ContainerSpec {
 		config := append(o.config("/data", "0.0.0.0", port), o.Settings...)
@@ -172,6 +177,10 @@ func startZooKeeperProcesses(ctx context.Context, o ZooKeeperOptions) (_ *ZooKee
 		return nil, unavailable("java is not on PATH")
 	}
 	jars, err := zooKeeperJars(o.TLS)
+	if err != nil {
+		return nil, err
+	}
+	jaas, err := o.jaasModule(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +259,11 @@ func startZooKeeperProcesses(ctx context.Context, o ZooKeeperOptions) (_ *ZooKee
 		if err := os.WriteFile(file, []byte(strings.Join(append(config, o.Settings...), "\n")+"\n"), 0o600); err != nil {
 			return nil, err
 		}
-		p.Args = append(o.jvmFlags(), "-cp", jars, "org.apache.zookeeper.server.quorum.QuorumPeerMain", file)
+		sasl, err := o.saslFlags(dir, jaas)
+		if err != nil {
+			return nil, err
+		}
+		p.Args = slices.Concat(o.jvmFlags(), sasl, []string{"-cp", jars, "org.apache.zookeeper.server.quorum.QuorumPeerMain", file})
 	}
 	for _, m := range z.Members {
 		if err := m.host.start(ctx); err != nil {
