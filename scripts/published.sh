@@ -4,7 +4,7 @@
 module=github.com/interlock-go/lock
 # The libraries require only the root module, and replace it with its folder. The command
 # requires the root module and libraries, and has their checksums in its go.sum.
-libraries=(mysql kubernetes s3 mongodb lockotel storetest internal/harness/torture)
+libraries=(mysql kubernetes s3 mongodb lockotel zookeeper/kerberos storetest internal/harness/torture)
 command=cmd/interlock
 
 # pins prints the path and version of each module of ours that the one in $1 requires.

@@ -181,3 +181,6 @@ replace (
 replace github.com/interlock-go/lock/s3 => ../s3
 
 replace github.com/interlock-go/lock/mongodb => ../mongodb
+
+// For the command's pin: see go.work.
+replace github.com/interlock-go/lock/zookeeper/kerberos => ../zookeeper/kerberos

@@ -83,6 +83,7 @@ require (
 	github.com/interlock-go/lock/kubernetes v0.0.0-20270103103402-eced21390aae
 	github.com/interlock-go/lock/mongodb v0.0.0-20270103103402-eced21390aae
 	github.com/interlock-go/lock/s3 v0.0.0-20270103103402-eced21390aae
+	github.com/interlock-go/lock/zookeeper/kerberos v0.0.0-20270103103402-eced21390aae
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/pgx/v5 v5.13.0 // indirect

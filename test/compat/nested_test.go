@@ -15,6 +15,9 @@ import (
 func TestNestedModules(t *testing.T) {
 	last, dir := lastRelease(t), newConsumer(t, today(t))
 	for _, nested := range slices.Concat(libraries[1:], []string{"cmd/interlock", "internal/harness/torture"}) {
+		if !exists(filepath.Join(last.dir, nested)) {
+			continue
+		}
 		copied, name := filepath.Join(dir, nested), path.Join(module, nested) // load checks only what is in dir
 		must(t, os.CopyFS(copied, os.DirFS(filepath.Join(last.dir, nested))))
 		run(t, dir, "go", "mod", "edit", "-require", name+"@v0.0.0", "-replace", name+"="+copied)

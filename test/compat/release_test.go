@@ -19,7 +19,7 @@ import (
 const module = "github.com/interlock-go/lock"
 
 // libraries are the folders of the modules that users import.
-var libraries = []string{".", "mysql", "kubernetes", "s3", "mongodb", "lockotel", "storetest"}
+var libraries = []string{".", "mysql", "kubernetes", "s3", "mongodb", "lockotel", "zookeeper/kerberos", "storetest"}
 
 var onlyLast = flag.Bool("last", false, "check only the last release")
 
@@ -83,10 +83,10 @@ func lastRelease(t *testing.T) version {
 // today's workspace: those are downloaded and compiled already.
 func newConsumer(t *testing.T, v version) string {
 	dir := t.TempDir()
-	requires := run(t, "../..", "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}require {{.Path}} {{.Version}}{{end}}{{end}}", "./test/compat/peer", "./lockotel")
+	requires := run(t, "../..", "go", "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}require {{.Path}} {{.Version}}{{end}}{{end}}", "./test/compat/peer", "./lockotel", "./zookeeper/kerberos")
 	lines := slices.Compact(slices.Sorted(strings.SplitSeq(requires, "\n")))
 	write(t, filepath.Join(dir, "go.mod"), "module consumer\ngo 1.26.0\n"+strings.Join(lines, "\n"))
-	write(t, filepath.Join(dir, "go.sum"), read(t, "../go.sum")+read(t, "../../examples/go.sum"))
+	write(t, filepath.Join(dir, "go.sum"), read(t, "../go.sum")+read(t, "../../examples/go.sum")+read(t, "../../zookeeper/kerberos/go.sum"))
 	useClone(t, dir, v)
 	return dir
 }

@@ -21,7 +21,7 @@ const (
 	// programs start processes or servers in nearly all their tests.
 	programs = wholeCommand + "storetest/... internal/harness/... test/interop "
 	// largeImports take long to compile, with clients such as those of S3, Kubernetes, MongoDB and SQLite.
-	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... test/config test/reconnect test/urls "
+	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... zookeeper/kerberos test/config test/reconnect test/urls "
 	// suites have scripts of their own.
 	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
 	notQuick = suites + programs + "test/fence test/identity test/overload test/sqltable examples/... "

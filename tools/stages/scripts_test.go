@@ -81,7 +81,7 @@ case ,$FAIL, in *,$1,*) exit 1 ;; esac
 
 // debianFiles are those of all servers, below /usr.
 const debianFiles = "bin/redis-server bin/etcd bin/java share/java/zookeeper.jar lib/postgresql/15/bin/initdb " +
-	"lib/arch/faketime/libfaketime.so.1 sbin/pgbouncer sbin/pgpool sbin/mariadbd"
+	"lib/arch/faketime/libfaketime.so.1 sbin/pgbouncer sbin/pgpool sbin/krb5kdc sbin/kadmin.local sbin/mariadbd"
 
 // runServers runs a copy of scripts/servers whose /usr has only mocks of those files. It returns the
 // script's messages, and the environment that results.

@@ -15,7 +15,7 @@ func TestNotLinkedIn(t *testing.T) {
 		sim  = "github.com/interlock-go/lock/test/sim"
 	)
 	var others []string
-	for _, p := range goList(t, "./...", "./mysql", "./kubernetes", "./s3", "./mongodb", "./lockotel", "./cmd/interlock") {
+	for _, p := range goList(t, "./...", "./mysql", "./kubernetes", "./s3", "./mongodb", "./lockotel", "./zookeeper/kerberos", "./cmd/interlock") {
 		if !strings.Contains(p, "/internal/") { // what those need of them is in their imports
 			others = append(others, p)
 		}

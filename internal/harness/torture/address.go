@@ -118,6 +118,8 @@ func whyNoProxy(u *driver.URL) string {
 		return "cannot proxy TLS that verifies the host name"
 	case u.Socket() != "":
 		return noSocketProxy
+	case namesHostInLogin(u):
+		return "cannot proxy a Kerberos login, unless server_principal has no _HOST"
 	case redis && (len(u.Hosts) > 1 || slices.ContainsFunc([]string{"sentinel", "master_name", "master_set", "sentinelMasterId"}, u.Has) || u.Bool("cluster", false)):
 		return "Cluster and Sentinel redirect clients past a proxy"
 	case len(u.Hosts) == 0, slices.ContainsFunc([]string{"host", "hostaddr", "port", "addr", "socket", "socketPath", "unix_socket", "unix_sock"}, u.Has),
@@ -125,6 +127,12 @@ func whyNoProxy(u *driver.URL) string {
 		return "proxies need the address as scheme://host:port"
 	}
 	return ""
+}
+
+// namesHostInLogin reports whether ZooKeeper's Kerberos login would take a proxy for the server.
+func namesHostInLogin(u *driver.URL) bool {
+	mechanism := strings.ToLower(cmp.Or(u.Str("sasl", ""), u.Str("sasl_mechanism", "")))
+	return (mechanism == "gssapi" || mechanism == "kerberos") && strings.Contains(u.Str("server_principal", "_HOST"), "_HOST")
 }
 
 // verifiesHost reports whether the settings of Postgres or MySQL check the certificate's name.

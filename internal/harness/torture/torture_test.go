@@ -246,6 +246,7 @@ func TestAddress(t *testing.T) {
 		"mariadb://u:p@tcp(a:1)/db?tls=false":      "mariadb://u:p@SERVER/db?tls=false",
 		"s3://k:s@b/f?endpoint=http://a:1&ttl=5s":  "s3://k:s@b/f?endpoint=http://SERVER&ttl=5s",
 		"s3://b?endpoint=http%3A%2F%2Fa%2Fs3":      "s3://b?endpoint=http://SERVER%2Fs3",
+		"zk://a?sasl=gssapi&server_principal=zk/b": "zk://SERVER?sasl=gssapi&server_principal=zk/b",
 		"mongodb://u:p@a/db?tls=false":             "mongodb://u:p@SERVER/db?tls=false",
 		"mongodb://a/?replicaSet=r&connect=direct": "mongodb://SERVER/?replicaSet=r&connect=direct",
 		"mongodb://a:1/?directconnection=true":     "mongodb://SERVER/?directconnection=true",
@@ -273,6 +274,7 @@ func TestAddressThatCannotBeProxied(t *testing.T) {
 		"mysql://u@unix(/run/my.sock)/db", "mysql://a?tls=true", "mysql://a?ssl-mode=VERIFY_IDENTITY",
 		"postgres://%2Frun/db", "postgres:///db?host=/run", "postgres://a:1?port=2", "postgres://a/db", "postgres://a:1?sslmode=verify-full",
 		"s3://b/f", "s3://b?endpoint=https://a", "s3://b?endpoint=http://a&path_style=false",
+		"zk://a?sasl=gssapi",
 		"mongodb+srv://a/db", "mongodb://a,b/db", "mongodb://a/?replicaset=r", "mongodb://a/?tlsCAFile=ca", "mongodb://%2Frun%2Fm.sock/db",
 	} {
 		if a := addressOf(url); a.before != url || a.servers != nil || a.why == "" {

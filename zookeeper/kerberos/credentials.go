@@ -1,0 +1,134 @@
+package kerberos
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/nametype"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/jcmturner/gokrb5/v8/types"
+)
+
+// maxFileSize is far more than a keytab, a ticket cache or a krb5.conf has.
+const maxFileSize = 16 << 20
+
+var errBothFiles = errors.New("give either a keytab or a ticket cache")
+
+// ciphers are those that a client asks the KDC for, the preferred ones first.
+var ciphers = []int32{
+	etypeID.AES256_CTS_HMAC_SHA1_96, etypeID.AES256_CTS_HMAC_SHA384_192,
+	etypeID.AES128_CTS_HMAC_SHA1_96, etypeID.AES128_CTS_HMAC_SHA256_128, etypeID.RC4_HMAC,
+}
+
+// identity is the content of the client's files.
+type identity struct {
+	conf *config.Config
+	keys *keytab.Keytab // empty with a ticket cache
+	tgt  ticket         // the ticket-granting ticket; with a keytab, it has only the client's name at first
+}
+
+// load reads the files. Its errors show no path, since that may be a key that was pasted instead.
+func (o *Options) load() (id identity, err error) {
+	if id.conf, err = loadConfig(o.Config); err != nil {
+		return identity{}, fmt.Errorf("krb5.conf: %w: set krb5_conf=FILE or KRB5_CONFIG", err)
+	}
+	id.conf.LibDefaults.DefaultTGSEnctypeIDs = ciphers
+	id.keys = keytab.New()
+	if o.Keytab != "" {
+		if err := id.loadKeytab(o.Keytab, o.Principal); err != nil {
+			return identity{}, fmt.Errorf("keytab: %w", err)
+		}
+	} else if err := id.loadCache(o.Cache, o.Principal); err != nil {
+		return identity{}, fmt.Errorf("ticket cache: %w: add keytab=FILE, or run kinit with KRB5CCNAME=FILE:/path", err)
+	}
+	return id, nil
+}
+
+// selects reports whether principal, as in Options, stands for a name in a realm.
+func selects(principal, name, realm string) bool {
+	return principal == "" || principal == name || principal == name+"@"+realm
+}
+
+func (id *identity) loadKeytab(path, principal string) error {
+	if err := parseSecret(strings.TrimPrefix(path, "FILE:"), id.keys.Unmarshal); err != nil {
+		return err
+	}
+	var present []int32
+	for _, e := range id.keys.Entries {
+		name := strings.Join(e.Principal.Components, "/")
+		if selects(principal, name, e.Principal.Realm) && slices.Contains(ciphers, e.Key.KeyType) {
+			principal = name + "@" + e.Principal.Realm
+			id.tgt.client, id.tgt.realm = types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, name), e.Principal.Realm
+			present = append(present, e.Key.KeyType)
+		}
+	}
+	if present == nil {
+		return errors.New("it has no AES or RC4 key for this principal: see klist -ke")
+	}
+	// The KDC answers with the first cipher that the principal has, so the keytab must have it too.
+	missing := func(cipher int32) bool { return !slices.Contains(present, cipher) }
+	id.conf.LibDefaults.DefaultTktEnctypeIDs = append(slices.DeleteFunc(slices.Clone(ciphers), missing), ciphers...)
+	// Of keys with the same timestamp, as ktutil writes them, the library takes the first.
+	entries := id.keys.Entries
+	sort.SliceStable(entries, func(i, j int) bool { return entries[i].KVNO > entries[j].KVNO })
+	return nil
+}
+
+func (id *identity) loadCache(name, principal string) error {
+	if kind, _, _ := strings.Cut(name, ":"); slices.Contains([]string{"KEYRING", "KCM", "API", "DIR", "MEMORY", "MSLSA"}, kind) {
+		return fmt.Errorf("the type %s is not supported", kind)
+	}
+	var cache credentials.CCache
+	if err := parseSecret(strings.TrimPrefix(name, "FILE:"), cache.Unmarshal); err != nil {
+		return err
+	}
+	t := ticket{client: cache.GetClientPrincipalName(), realm: cache.GetClientRealm()}
+	if !selects(principal, t.client.PrincipalNameString(), t.realm) {
+		return errors.New("it belongs to another principal")
+	}
+	entry, ok := cache.GetEntry(types.NewPrincipalName(nametype.KRB_NT_SRV_INST, "krbtgt/"+t.realm))
+	if !ok || t.Unmarshal(entry.Ticket) != nil {
+		return errors.New("it has no ticket-granting ticket")
+	}
+	t.key, t.end = entry.Key, entry.EndTime
+	id.tgt = t
+	return nil
+}
+
+// parseSecret guards the library's parsers. If a file is cut short, as while it is being replaced,
+// the parser of caches panics, and that of keytabs puts the keys into its error.
+func parseSecret(path string, parse func([]byte) error) (err error) {
+	data, err := readFile(path)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if recover() != nil || err != nil {
+			err = errors.New("the file is damaged, or of another kind")
+		}
+	}()
+	return parse(slices.Clip(data)) // the parsers slice beyond the length
+}
+
+func readFile(path string) ([]byte, error) {
+	switch info, err := os.Stat(path); {
+	case err != nil:
+	case !info.Mode().IsRegular(): // a pipe cannot be read again, and opening it can block for ever
+		return nil, errors.New("not a regular file")
+	case info.Size() > maxFileSize:
+		return nil, errors.New("larger than the maximum of 16 MB")
+	}
+	data, err := os.ReadFile(path)
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		err = failed.Err
+	}
+	return data, err
+}

@@ -1,0 +1,179 @@
+package kerberos
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jcmturner/gokrb5/v8/client"
+	"github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/iana/nametype"
+	"github.com/jcmturner/gokrb5/v8/messages"
+	"github.com/jcmturner/gokrb5/v8/types"
+
+	"github.com/interlock-go/lock"
+)
+
+// The library's own login and renewal stay unused: they never log in again once a renewable ticket
+// has expired.
+
+// nextKDCDelay is how long a KDC may take before the next one is asked too.
+const nextKDCDelay = time.Second
+
+var errExpired = fmt.Errorf("%w: the ticket of kinit has expired: run it again, or use a keytab", lock.ErrRefused)
+
+// ticket is a ticket with what its use requires.
+type ticket struct {
+	messages.Ticket
+	key          types.EncryptionKey
+	client       types.PrincipalName
+	realm        string // the client's
+	fetched, end time.Time
+}
+
+func (t ticket) valid() bool { return time.Now().Before(t.end) }
+
+// logIn reads the files, and returns an identity with a valid ticket-granting ticket.
+func (o *Options) logIn() (identity, error) {
+	id, err := o.load()
+	switch {
+	case err != nil:
+		return identity{}, err
+	case o.Keytab == "" && !id.tgt.valid():
+		return identity{}, errExpired
+	case o.Keytab == "":
+		return id, nil
+	}
+	name, realm := id.tgt.client, id.tgt.realm
+	id.tgt, err = id.ask(realm, func(c *client.Client) (messages.KDCRepFields, error) {
+		request, err := messages.NewASReqForTGT(realm, c.Config, name)
+		if err != nil {
+			return messages.KDCRepFields{}, err
+		}
+		reply, err := c.ASExchange(realm, request, 0)
+		return reply.KDCRepFields, err
+	})
+	return id, err
+}
+
+// serviceTicket gets a ticket for a principal, whose realm is optional.
+func (id identity) serviceTicket(principal string) (ticket, error) {
+	name, realm, _ := strings.Cut(principal, "@")
+	_, host, _ := strings.Cut(name, "/")
+	realm = cmp.Or(realm, id.conf.ResolveRealm(host), id.tgt.realm)
+	tgt := id.tgt
+	if realm != tgt.realm {
+		var err error
+		if tgt, err = id.exchange(tgt, "krbtgt/"+realm, tgt.realm); err != nil {
+			return ticket{}, err
+		}
+	}
+	return id.exchange(tgt, name, realm)
+}
+
+// exchange shows tgt to the KDCs of a realm, and gets a ticket for name.
+func (id identity) exchange(tgt ticket, name, realm string) (ticket, error) {
+	return id.ask(realm, func(c *client.Client) (messages.KDCRepFields, error) {
+		_, reply, err := c.TGSREQGenerateAndExchange(types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, name), realm, tgt.Ticket, tgt.key, false)
+		return reply.KDCRepFields, err
+	})
+}
+
+// request asks the one KDC that c knows for a ticket.
+type request func(c *client.Client) (messages.KDCRepFields, error)
+
+// ask returns the first ticket or refusal that a KDC of the realm gives. The library alone would
+// wait 5 s for each silent KDC, which is all the time that Open has.
+func (id identity) ask(realm string, r request) (ticket, error) {
+	_, kdcs, err := withKDCs(id.conf, realm, nil).GetKDCs(realm, true)
+	if err != nil {
+		return ticket{}, fmt.Errorf("find the KDC of %s, which krb5.conf does not list: %w", realm, err)
+	}
+	type result struct {
+		ticket ticket
+		err    error
+	}
+	results := make(chan result, len(kdcs))
+	for asked, failed := 0, 0; ; {
+		var next <-chan time.Time
+		if asked < len(kdcs) {
+			asked++
+			go func(kdc string) {
+				t, err := id.askOne(realm, kdc, r)
+				results <- result{t, err}
+			}(kdcs[asked])
+			next = time.After(nextKDCDelay)
+		}
+		select {
+		case <-next:
+		case got := <-results:
+			if failed++; got.err == nil || isRefusal(got.err) || failed >= len(kdcs) {
+				return got.ticket, got.err
+			}
+		}
+	}
+}
+
+func (id identity) askOne(realm, kdc string, r request) (_ ticket, err error) {
+	defer func() {
+		if recover() != nil { // the library believes the lengths in a reply
+			err = fmt.Errorf("malformed reply from the KDC %s", kdc)
+		}
+	}()
+	t := ticket{client: id.tgt.client, realm: id.tgt.realm}
+	// Active Directory fails the library's FAST negotiation.
+	c := client.NewWithKeytab(t.client.PrincipalNameString(), t.realm, id.keys, withKDCs(id.conf, realm, []string{kdc}), client.DisablePAFXFAST(true))
+	defer c.Destroy()
+	reply, err := r(c)
+	if err != nil {
+		return ticket{}, classify(err)
+	}
+	t.Ticket, t.key = reply.Ticket, reply.DecryptedEncPart.Key
+	t.fetched, t.end = time.Now(), reply.DecryptedEncPart.EndTime
+	return t, nil
+}
+
+// withKDCs returns a copy of conf, since the library shuffles its lists. Unless kdcs is nil, the realm
+// has only those.
+func withKDCs(conf *config.Config, realm string, kdcs []string) *config.Config {
+	c := *conf
+	c.Realms = nil
+	for _, r := range conf.Realms {
+		c.Realms = append(c.Realms, config.Realm{Realm: r.Realm, KDC: slices.Clone(r.KDC)})
+	}
+	if kdcs != nil {
+		c.Realms = slices.DeleteFunc(c.Realms, func(r config.Realm) bool { return r.Realm == realm })
+		c.Realms = append(c.Realms, config.Realm{Realm: realm, KDC: kdcs})
+	}
+	return &c
+}
+
+// refusals are the answers that last until somebody changes a key or a name. The library keeps
+// only their text.
+var refusals = []struct {
+	text   *regexp.Regexp
+	advice string
+}{
+	{regexp.MustCompile(`KDC_ERR_S_PRINCIPAL_UNKNOWN`), "list each server by the name in its principal, or set server_principal"},
+	{regexp.MustCompile(`KDC_ERR_PREAUTH_FAILED|key not found in keytab|keytab incorrect`), "the keytab lacks the principal's current key, or this host's clock is wrong"},
+	{regexp.MustCompile(`KDC_ERR_(C_PRINCIPAL_UNKNOWN|CLIENT_REVOKED|KEY_EXPIRED|NAME_EXP|ETYPE_NOSUPP)`), "check the client's principal at the KDC"},
+}
+
+// libraryPrefix matches the chain of categories with which the library's errors begin.
+var libraryPrefix = regexp.MustCompile(`^.*(KRB Error: \(\d+\) |error sending to a KDC: | < \w+_Error: )`)
+
+func classify(err error) error {
+	cause := libraryPrefix.ReplaceAllString(err.Error(), "")
+	for _, r := range refusals {
+		if r.text.MatchString(err.Error()) {
+			return fmt.Errorf("%w: %s: %s", lock.ErrRefused, cause, r.advice)
+		}
+	}
+	return errors.New("KDC: " + cause)
+}
+
+func isRefusal(err error) bool { return errors.Is(err, lock.ErrRefused) }
