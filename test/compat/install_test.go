@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -14,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
 // published runs a command in dir as if the HEAD of repo were on the git host.
@@ -38,10 +41,20 @@ func addJob(t *testing.T, dir string, imports ...string) {
 	write(t, filepath.Join(dir, "imports.go"), strings.Join(lines, "\n"))
 }
 
+// kerberosURL starts a ZooKeeper that requires Kerberos, and returns its URL with a keytab.
+func kerberosURL(t *testing.T) string {
+	kdc := testserver.NeedKDC(t, 0)
+	keytab, err := kdc.Keytab(t.Context(), "locker")
+	must(t, err)
+	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{KDC: kdc, Settings: []string{testserver.RequireSASL}})
+	return z.URL() + "&" + url.Values{"sasl": {"gssapi"}, "keytab": {keytab}, "krb5_conf": {kdc.Config}}.Encode()
+}
+
 // TestInstall releases a clone of HEAD, whose pins may be stale, and installs it in each way: at
 // the tag, and from main after a later change.
 func TestInstall(t *testing.T) {
 	urls := map[string]string{"redis": deploy(t, "redis").URL, "mysql": deploy(t, "mysql").URL, "file": "file://" + t.TempDir()}
+	urls["zookeeper/kerberos"] = kerberosURL(t)
 	buildLikeArchives(t)
 	repo := clone(t)
 	runJob := func(t *testing.T, url string, args ...string) {
@@ -117,7 +130,7 @@ func TestInstall(t *testing.T) {
 	})
 	t.Run("module cache", func(t *testing.T) {
 		downloads := os.DirFS(filepath.Join(run(t, repo, "go", "env", "GOMODCACHE"), "cache/download"))
-		for _, pattern := range []string{"", "/*", "/cmd/interlock"} {
+		for _, pattern := range []string{"", "/*", "/*/*"} {
 			if left, _ := fs.Glob(downloads, module+pattern+"/@v/"+newVersion+".*"); len(left) > 0 {
 				t.Errorf("an unpublished version is in the module cache: %v", left)
 			}
