@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/zookeeper/internal/sasl"
 )
 
 // Package kerberos has the long tests that both mechanisms share.
@@ -163,6 +165,29 @@ func TestDigestMD5_ServerWithoutSASL(t *testing.T) {
 	o.SASL = DigestMD5("user", "secret")
 	_, err := New(t.Context(), z.Addrs(), o)
 	wantError(t, err, lock.ErrRefused, "no JAAS file")
+}
+
+// A user's own mechanism may misbehave.
+func TestSASL_OwnMechanism(t *testing.T) {
+	t.Parallel()
+	z, o := sharedServer(t) // without a JAAS file it answers each response with an empty challenge
+	open := func(start sasl.Func) error {
+		o.SASL = start
+		ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+		defer cancel()
+		_, err := New(ctx, z.Addrs(), o)
+		return err
+	}
+	wantError(t, open(func(context.Context, string) (SASLStep, error) {
+		var none SASLStep
+		return none, nil
+	}), lock.ErrInvalid, "SASL.Start")
+	wantError(t, open(func(_ context.Context, host string) (SASLStep, error) {
+		return nil, fmt.Errorf("%w: not for %s", lock.ErrRefused, host)
+	}), lock.ErrRefused, "not for 127.0.0.1")
+	wantError(t, open(func(context.Context, string) (SASLStep, error) {
+		return func([]byte) ([]byte, bool, error) { return []byte("again"), false, nil }, nil
+	}), lock.ErrUnavailable, "rounds")
 }
 
 // Separate servers are found only in sessions of their own, which must log in too.

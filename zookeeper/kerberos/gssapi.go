@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// tokenHead precedes an AP-REQ: the mechanism's OID, and the kind of token (RFC 4121, 4.1).
-	tokenHead = "\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01\x00"
+	// requestHeader precedes an AP-REQ: the mechanism's OID, and the kind of token (RFC 4121, 4.1).
+	requestHeader = "\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01\x00"
 	// noSecurityLayer is the client's choice, with a buffer size of 0 (RFC 4752, 3.1). ZooKeeper has no other.
 	noSecurityLayer = "\x01\x00\x00\x00"
 )
@@ -64,7 +64,7 @@ func (g *gssapiLogin) presentTicket() ([]byte, error) {
 		return nil, err
 	}
 	body, err := request.Marshal()
-	return asn1tools.AddASNAppTag(append([]byte(tokenHead), body...), 0), err
+	return asn1tools.AddASNAppTag(append([]byte(requestHeader), body...), 0), err
 }
 
 // answerOffer verifies the server's offer of security layers, and chooses none.
@@ -76,7 +76,7 @@ func (g *gssapiLogin) answerOffer(challenge []byte) ([]byte, error) {
 	if signed, _ := offer.Verify(g.auth.SubKey, keyusage.GSSAPI_ACCEPTOR_SEAL); !signed {
 		return nil, fmt.Errorf("%w: the server's Kerberos signature is wrong", lock.ErrRefused)
 	}
-	choice := gssapi.WrapToken{EC: offer.EC, SndSeqNum: uint64(g.auth.SeqNumber), Payload: []byte(noSecurityLayer)} //nolint:gosec // it is positive
+	choice := gssapi.WrapToken{EC: offer.EC, SndSeqNum: uint64(g.auth.SeqNumber), Payload: []byte(noSecurityLayer)}
 	if err := choice.SetCheckSum(g.auth.SubKey, keyusage.GSSAPI_INITIATOR_SEAL); err != nil {
 		return nil, err
 	}

@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jcmturner/gokrb5/v8/gssapi"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
 	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/jcmturner/gokrb5/v8/types"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
@@ -51,6 +54,25 @@ func TestLogin(t *testing.T) {
 			wantError(t, err, lock.ErrInvalid, "ticket cache")
 		}
 	}
+}
+
+// Only a server that could read the ticket knows the key with which the offer must be signed.
+func TestGSSAPI_OfferWithAnotherKey_IsRefused(t *testing.T) {
+	t.Parallel()
+	key := func(b string) types.EncryptionKey {
+		return types.EncryptionKey{KeyType: etypeID.AES256_CTS_HMAC_SHA1_96, KeyValue: []byte(strings.Repeat(b, 32))}
+	}
+	answer := func(signer string) error {
+		const fromAcceptor, signatureSize = 1, 12
+		offer := gssapi.WrapToken{Flags: fromAcceptor, EC: signatureSize, Payload: []byte(noSecurityLayer)}
+		must(t, offer.SetCheckSum(key(signer), keyusage.GSSAPI_ACCEPTOR_SEAL))
+		challenge, err := offer.Marshal()
+		must(t, err)
+		_, err = (&gssapiLogin{auth: types.Authenticator{SubKey: key("a")}}).answerOffer(challenge)
+		return err
+	}
+	must(t, answer("a"))
+	wantError(t, answer("b"), lock.ErrRefused, "signature")
 }
 
 const minimalConfig = "[libdefaults]\ndns_lookup_kdc = false\n"
