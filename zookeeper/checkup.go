@@ -44,7 +44,7 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		case errors.Is(err, zkclient.ErrSeparate):
 			r.found(true, err.Error(), why, "list only the servers of one ensemble")
 		case errors.Is(err, lock.ErrRefused):
-			r.found(false, err.Error(), "a Locker cannot fail over to a server that refuses its login", "give all servers the same logins")
+			r.found(false, err.Error(), "a Locker cannot fail over to a server that refuses its login", "correct this login for that server, as the error says")
 		case err != nil:
 			r.unchecked(fmt.Sprintf("whether %v and %v are in one ensemble: %v", serving[0], e, err), why, "compare the server.N lines of their zoo.cfg")
 		}

@@ -66,7 +66,7 @@ func TestDigestMD5(t *testing.T) {
 	_, err = lock.Open(t.Context(), login(addr, hard, "/app"))
 	wantError(t, err, lock.ErrUnsupported, "sasl=digest-md5")
 	_, err = New(t.Context(), z.Addrs(), saslOptions(z, "/app", "other"))
-	wantError(t, err, lock.ErrRefused, "the SASL login has succeeded")
+	wantError(t, err, lock.ErrRefused, "/app: the SASL login has succeeded")
 }
 
 func TestSASL_Mistakes(t *testing.T) {

@@ -59,19 +59,22 @@ func selects(principal, name, realm string) bool {
 
 func (id *identity) loadKeytab(path, principal string) error {
 	if err := parseSecret(strings.TrimPrefix(path, "FILE:"), id.keys.Unmarshal); err != nil {
-		return err
+		return fmt.Errorf("%w: give the path of a file that klist -k can read", err)
 	}
 	var present []int32
 	for _, e := range id.keys.Entries {
-		name := strings.Join(e.Principal.Components, "/")
-		if selects(principal, name, e.Principal.Realm) && slices.Contains(ciphers, e.Key.KeyType) {
-			principal = name + "@" + e.Principal.Realm
-			id.tgt.client, id.tgt.realm = types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, name), e.Principal.Realm
+		name, realm := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, strings.Join(e.Principal.Components, "/")), e.Principal.Realm
+		switch isAnother := present != nil && (!name.Equal(id.tgt.client) || realm != id.tgt.realm); {
+		case !selects(principal, name.PrincipalNameString(), realm):
+		case isAnother:
+			return errors.New("it has several principals: choose one of klist -k as the URL's user (Options.Principal)")
+		default:
+			id.tgt.client, id.tgt.realm = name, realm
 			present = append(present, e.Key.KeyType)
 		}
 	}
 	if present == nil {
-		return errors.New("it has no AES or RC4 key for this principal: see klist -ke")
+		return errors.New("it has no key for this principal: see klist -k")
 	}
 	// The KDC answers with the first cipher that the principal has, so the keytab must have it too.
 	missing := func(cipher int32) bool { return !slices.Contains(present, cipher) }

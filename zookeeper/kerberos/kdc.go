@@ -130,7 +130,7 @@ func (id identity) askOne(realm, kdc string, r request) (_ ticket, err error) {
 	defer c.Destroy()
 	reply, err := r(c)
 	if err != nil {
-		return ticket{}, classify(err)
+		return ticket{}, classify(err, realm)
 	}
 	t.Ticket, t.key = reply.Ticket, reply.DecryptedEncPart.Key
 	t.fetched, t.end = time.Now(), reply.DecryptedEncPart.EndTime
@@ -158,22 +158,25 @@ var refusals = []struct {
 	text   *regexp.Regexp
 	advice string
 }{
-	{regexp.MustCompile(`KDC_ERR_S_PRINCIPAL_UNKNOWN`), "list each server by the name in its principal, or set server_principal"},
-	{regexp.MustCompile(`KDC_ERR_PREAUTH_FAILED|key not found in keytab|keytab incorrect`), "the keytab lacks the principal's current key, or this host's clock is wrong"},
+	{regexp.MustCompile(`KDC_ERR_S_PRINCIPAL_UNKNOWN`), "list each server by the name in its principal, or set server_principal, if need be with a realm"},
+	{regexp.MustCompile(`KDC_ERR_PREAUTH_FAILED|key not found in keytab|keytab incorrect`), "the keytab lacks the principal's current key"},
 	{regexp.MustCompile(`KDC_ERR_(C_PRINCIPAL_UNKNOWN|CLIENT_REVOKED|KEY_EXPIRED|NAME_EXP|ETYPE_NOSUPP)`), "check the client's principal at the KDC"},
 }
 
 // libraryPrefix matches the chain of categories with which the library's errors begin.
-var libraryPrefix = regexp.MustCompile(`^.*(KRB Error: \(\d+\) |error sending to a KDC: | < \w+_Error: )`)
+var libraryPrefix = regexp.MustCompile(`^.*(KRB Error: \(\d+\) |connection to \S+: | < \w+_Error: )`)
 
-func classify(err error) error {
-	cause := libraryPrefix.ReplaceAllString(err.Error(), "")
+func classify(err error, realm string) error {
+	cause := "KDC of " + realm + ": " + libraryPrefix.ReplaceAllString(err.Error(), "")
+	if strings.Contains(strings.ToLower(cause), "skew") { // temporary, since NTP may not have run yet
+		return errors.New(cause + ": set this host's clock")
+	}
 	for _, r := range refusals {
 		if r.text.MatchString(err.Error()) {
 			return fmt.Errorf("%w: %s: %s", lock.ErrRefused, cause, r.advice)
 		}
 	}
-	return errors.New("KDC: " + cause)
+	return errors.New(cause)
 }
 
 func isRefusal(err error) bool { return errors.Is(err, lock.ErrRefused) }

@@ -110,11 +110,10 @@ func TestLoad_SelectsThePrincipal(t *testing.T) {
 	dir := t.TempDir()
 	data, _ := newKeytab(t, "host/a@A", "locker@A", "locker@B")
 	o := Options{Config: write(t, filepath.Join(dir, "krb5.conf"), minimalConfig), Keytab: write(t, filepath.Join(dir, "keytab"), data)}
-	for principal, want := range map[string]string{"": "host/a@A", "locker": "locker@A", "locker@B": "locker@B"} {
+	for principal, want := range map[string]string{"host/a": "host/a@A", "locker@B": "locker@B", "": "several", "locker": "several"} {
 		o.Principal = principal
 		id, err := o.load()
-		must(t, err)
-		if got := id.tgt.client.PrincipalNameString() + "@" + id.tgt.realm; got != want {
+		if got := fmt.Sprintf("%s@%s %v", id.tgt.client.PrincipalNameString(), id.tgt.realm, err); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", principal, got, want)
 		}
 	}
@@ -129,6 +128,9 @@ func TestOpen_Mistakes(t *testing.T) {
 	for rest, want := range map[string]string{
 		"locker:secret@" + server + conf + "&keytab=" + keys: "takes no password",
 		"nobody@" + server + conf + "&keytab=" + keys:        "klist",
+		server + conf + "&keyTab=" + keys:                    `did you mean "keytab"`,
+		server + conf + "&keytab=":                           "is empty",
+		server + conf + "&principal=locker":                  "the URL's user",
 		server + conf + "&keytab=secret":                     "keytab: no such file",
 		server + conf + "&keytab=" + dir:                     "not a regular file",
 		server + conf + "&keytab=" + keys + "&ccache=c":      "either",
@@ -176,7 +178,7 @@ func TestLoadConfig(t *testing.T) {
         kdc = none
     }
 `)
-	conf, err := loadConfig(main)
+	conf, err := loadConfig(filepath.Join(dir, "missing") + string(filepath.ListSeparator) + main)
 	must(t, err)
 	var got []string
 	for _, r := range conf.Realms {

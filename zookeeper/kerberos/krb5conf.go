@@ -3,9 +3,11 @@ package kerberos
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/jcmturner/gokrb5/v8/config"
@@ -31,10 +33,15 @@ var (
 // summary has the lines of each section.
 type summary map[string]string
 
-// loadConfig reads a list of files, as in KRB5_CONFIG.
+// loadConfig reads a list of files, as in KRB5_CONFIG. One of them must exist.
 func loadConfig(paths string) (*config.Config, error) {
 	s := summary{"libdefaults": "dns_lookup_kdc = true\n"} // as in MIT's library
-	for _, path := range filepath.SplitList(paths) {
+	files := filepath.SplitList(paths)
+	missing := func(path string) bool { _, err := os.Stat(path); return errors.Is(err, fs.ErrNotExist) }
+	if existing := slices.DeleteFunc(slices.Clone(files), missing); len(existing) > 0 {
+		files = existing
+	}
+	for _, path := range files {
 		if err := s.read(path, 0); err != nil {
 			return nil, err
 		}

@@ -95,7 +95,7 @@ func TestRenewal_KDCOutage_IsLoggedAndPasses_Long(t *testing.T) {
 	}
 	must(t, h.Confirm(t.Context())) // a connection outlasts its ticket
 	_, err := lock.Open(t.Context(), r.url("keytab", r.keytab))
-	wantError(t, err, lock.ErrUnavailable, "KDC")
+	wantError(t, err, lock.ErrUnavailable, "KDC of "+testserver.KerberosRealm+": dial tcp")
 
 	must(t, r.kdc.Restart())
 	must(t, r.z.Restart())

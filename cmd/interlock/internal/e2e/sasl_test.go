@@ -78,8 +78,8 @@ func TestSASL_Kerberos_Long(t *testing.T) {
 	base := bare + "&krb5_conf=" + kdc.Config
 	runWith := func(file string) string { return `"$0" run --url '` + base + "&keytab=" + file + `' n -- true` }
 	checkSASL(t, z, base+"&keytab="+keytab, []scriptCase{
-		// Nothing may follow the cause: the parser's own error has the keys.
-		{exitcode.Misuse, "keytab: the file is damaged, or of another kind (see ", runWith(saslFile(t, string(keys[:len(keys)-10])))},
+		// The parser's own error has the keys, so the whole text is checked.
+		{exitcode.Misuse, "keytab: the file is damaged, or of another kind: give the path of a file that klist -k can read (see ", runWith(saslFile(t, string(keys[:len(keys)-10])))},
 		{exitcode.Misuse, "keytab: no such file", runWith("XZQ-a-pasted-key")},
 		{exitcode.Unavailable, "lacks the principal's current key", runWith(saslFile(t, string(keys)))},
 		{exitcode.Misuse, "add sasl=gssapi", `"$0" run --url '` + z.URL() + "&keytab=" + keytab + `' n -- true`},
