@@ -5,9 +5,9 @@ go 1.26.0
 
 require (
 	github.com/go-analyze/charts v0.6.4
-	github.com/interlock-go/lock v0.0.0-20270103103402-eced21390aae
-	github.com/interlock-go/lock/internal/harness/torture v0.0.0-20270103103402-eced21390aae
-	github.com/interlock-go/lock/mysql v0.0.0-20270103103402-eced21390aae
+	github.com/interlock-go/lock v0.0.0-20270103134219-70384e64c624
+	github.com/interlock-go/lock/internal/harness/torture v0.0.0-20270103134219-70384e64c624
+	github.com/interlock-go/lock/mysql v0.0.0-20270103134219-70384e64c624
 	github.com/netresearch/go-cron v0.19.0
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/spf13/cobra v1.10.2
@@ -35,6 +35,12 @@ require (
 	github.com/davecgh/go-spew v1.1.2-0.20180830191138-d8f796af33cc // indirect
 	github.com/fxamacker/cbor/v2 v2.9.1 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
+	github.com/hashicorp/go-uuid v1.0.3 // indirect
+	github.com/jcmturner/aescts/v2 v2.0.0 // indirect
+	github.com/jcmturner/dnsutils/v2 v2.0.0 // indirect
+	github.com/jcmturner/gofork v1.7.6 // indirect
+	github.com/jcmturner/gokrb5/v8 v8.4.4 // indirect
+	github.com/jcmturner/rpc/v2 v2.0.3 // indirect
 	github.com/json-iterator/go v1.1.12 // indirect
 	github.com/klauspost/compress v1.20.3 // indirect
 	github.com/modern-go/concurrent v0.0.0-20180306012644-bacd9c7ef1dd // indirect
@@ -80,10 +86,10 @@ require (
 	github.com/golang/protobuf v1.5.4 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
-	github.com/interlock-go/lock/kubernetes v0.0.0-20270103103402-eced21390aae
-	github.com/interlock-go/lock/mongodb v0.0.0-20270103103402-eced21390aae
-	github.com/interlock-go/lock/s3 v0.0.0-20270103103402-eced21390aae
-	github.com/interlock-go/lock/zookeeper/kerberos v0.0.0-20270103103402-eced21390aae
+	github.com/interlock-go/lock/kubernetes v0.0.0-20270103134219-70384e64c624
+	github.com/interlock-go/lock/mongodb v0.0.0-20270103134219-70384e64c624
+	github.com/interlock-go/lock/s3 v0.0.0-20270103134219-70384e64c624
+	github.com/interlock-go/lock/zookeeper/kerberos v0.0.0-20270103134219-70384e64c624
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/pgx/v5 v5.13.0 // indirect
