@@ -93,9 +93,9 @@ func Checks() []Check { return slices.Clone(checks) }
 
 // The network checks begin first: they take longest, and others run meanwhile.
 var checks = withCases(slices.Concat(
-	lateChecks, outageChecks, maintenanceChecks, networkChecks, detachChecks, recordChecks, watchChecks,
+	lateChecks, answerChecks, outageChecks, maintenanceChecks, networkChecks, detachChecks, recordChecks, watchChecks,
 	exclusionChecks, kindChecks, slotChecks, releaseChecks, trustChecks, ttlChecks, waitChecks, nameChecks, tokenChecks,
-	lifeChecks, inspectChecks, urlChecks, ctxChecks, processChecks, loadChecks, serverChecks,
+	lifeChecks, inspectChecks, urlChecks, ctxChecks, processChecks, clockChecks, loadChecks, serverChecks,
 ))
 
 // Reasons for which a check does not apply.

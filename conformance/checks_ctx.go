@@ -70,10 +70,10 @@ func obeysCtx(ctx context.Context, t *T, what string, a *client, url string, sil
 		took := time.Since(began)
 		cancel()
 		if took > 300*time.Millisecond+ctxBound {
-			return timingf("%s returned after %v with a ctx of 300ms, while %s (%w)", c.name, took, what, err)
+			return timingf("%s returned after %v with a ctx of 300ms, while %s (%w)", c.name, took, what, orNone(err))
 		}
 		if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, lock.ErrUnavailable) {
-			return fmt.Errorf("%s gave %w while %s; want ctx's error or ErrUnavailable", c.name, err, what)
+			return fmt.Errorf("%s gave %w while %s; want ctx's error or ErrUnavailable", c.name, orNone(err), what)
 		}
 		t.wantIsNot(c.name+", while "+what, err, lock.ErrLost)
 	}

@@ -85,7 +85,7 @@ func doReleases(ctx context.Context, t *T) error {
 			return nil
 		}, long)
 		if err != nil || !ran {
-			return fmt.Errorf("%s: %w; its function ran: %v", call, err, ran)
+			return fmt.Errorf("%s: %w; its function ran: %v", call, orNone(err), ran)
 		}
 		b.mustBeFree(name, soon, call+" has returned")
 
@@ -173,7 +173,7 @@ func doWaitsForItsFunction(ctx context.Context, t *T) error {
 		select {
 		case <-running:
 		case err := <-doing:
-			return fmt.Errorf("Do did not call its function: %w", err)
+			return fmt.Errorf("Do did not call its function: %w", orNone(err))
 		}
 		closing := make(<-chan error)
 		if end == "its ctx was cancelled" {
@@ -404,7 +404,7 @@ func observer(ctx context.Context, t *T) error {
 	}
 	for i, e := range told[lock.EventWait] {
 		if refused := i%2 == 1; errors.Is(e.Err, lock.ErrHeld) != refused || e.Owner != "the observed" {
-			return fmt.Errorf("the event of wait %d has owner %q and error %w", i, e.Owner, e.Err)
+			return fmt.Errorf("the event of wait %d has owner %q and error %w", i, e.Owner, orNone(e.Err))
 		}
 	}
 	return nil

@@ -230,7 +230,7 @@ func recordLostReply(_ context.Context, t *T) error {
 		p.SetMode(faultproxy.Pass)
 		err := t.await("once.Do, whose connection failed after the job", 2*opBound, doing)
 		if runs != 1 {
-			return fmt.Errorf("the job ran %d times: %w", runs, markTimeout(err))
+			return fmt.Errorf("the job ran %d times: %w", runs, markTimeout(orNone(err)))
 		}
 		if !errors.Is(err, once.ErrNotRecorded) {
 			t.must(markTimeout(err))

@@ -176,7 +176,7 @@ func releaseCause(ctx context.Context, t *T) error {
 		}
 		for what, err := range map[string]error{"the cause of Context": context.Cause(hctx), "Err": h.Err()} {
 			if !errors.Is(err, lock.ErrReleased) || errors.Is(err, lock.ErrLost) {
-				return fmt.Errorf("%s is %w after a clean release, want ErrReleased", what, err)
+				return fmt.Errorf("%s is %w after a clean release, want ErrReleased", what, orNone(err))
 			}
 		}
 	}

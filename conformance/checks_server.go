@@ -201,7 +201,7 @@ func serverRestart(ctx context.Context, t *T) error {
 		return fmt.Errorf("Extend of a lock held over the crash gave %w; want nil or ErrLost", err)
 	}
 	if (h.Err() == nil) != (err == nil) {
-		return fmt.Errorf("Extend of a lock held over the crash gave %w, then Err returns %w", err, h.Err())
+		return fmt.Errorf("Extend of a lock held over the crash gave %w, then Err returns %w", orNone(err), orNone(h.Err()))
 	}
 	_ = a.release(h)
 	b.mustBeFree(lost, ttl+soon, "its holder released it after the crash")

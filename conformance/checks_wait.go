@@ -91,7 +91,7 @@ func heldSaysWho(ctx context.Context, t *T) error {
 		_, err := b.try(name)
 		var held *lock.HeldError
 		if !errors.As(err, &held) || held.Owner != "" && held.Owner != label {
-			return fmt.Errorf("TryAcquire of a lock held by %q gave %w", label, err)
+			return fmt.Errorf("TryAcquire of a lock held by %q gave %w", label, orNone(err))
 		}
 		a.free(h)
 	}
@@ -106,12 +106,12 @@ func ownerIsShown(ctx context.Context, t *T) error {
 		_, err := b.try(name)
 		var held *lock.HeldError
 		if !errors.As(err, &held) || held.Owner != label {
-			return fmt.Errorf("TryAcquire of a lock held by %q: %#v (%w)", label, held, err)
+			return fmt.Errorf("TryAcquire of a lock held by %q: %#v (%w)", label, held, orNone(err))
 		}
 		a.free(h)
 	}
 	if _, err := a.try(t.name(), lock.Owner(string(make([]byte, lock.MaxOwnerLen+1)))); !errors.Is(err, lock.ErrInvalid) {
-		return fmt.Errorf("an owner label of %d bytes: %w, want ErrInvalid", lock.MaxOwnerLen+1, err)
+		return fmt.Errorf("an owner label of %d bytes: %w, want ErrInvalid", lock.MaxOwnerLen+1, orNone(err))
 	}
 	return nil
 }

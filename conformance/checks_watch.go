@@ -90,7 +90,7 @@ func (f *follower) next(bound time.Duration, what string) *lock.Entry {
 	case e := <-f.leaders:
 		return e
 	case err := <-f.ended:
-		f.t.fail("leader.Watch ended before it reported %s: %w", what, markTimeout(err))
+		f.t.fail("leader.Watch ended before it reported %s: %w", what, markTimeout(orNone(err)))
 	case <-timer.C:
 		f.t.must(timingf("waited %v for leader.Watch to report %s", bound, what))
 	}

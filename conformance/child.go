@@ -84,6 +84,22 @@ type process struct {
 func (t *T) child() *process { return t.childAt(t.runner.server.URL) }
 
 func (t *T) childAt(url string, env ...string) *process {
+	c := t.startChild(url, env...)
+	t.cleanup(func() error {
+		c.Kill()
+		if s := c.BrokeDown(); s != "" {
+			return fmt.Errorf("a child process reported: %s", s)
+		}
+		return nil
+	})
+	if _, err := c.answer(10*time.Second, "a child process to open its client"); err != nil {
+		t.fail("%w", err)
+	}
+	return c
+}
+
+// startChild does not wait for the first reply, which says whether the client has opened.
+func (t *T) startChild(url string, env ...string) *process {
 	path, err := program()
 	t.must(err)
 	cmd := exec.Command(path, t.runner.options.Args...)
@@ -95,16 +111,7 @@ func (t *T) childAt(url string, env ...string) *process {
 		<-c.Ended()
 		close(c.replies)
 	}()
-	t.cleanup(func() error {
-		c.Kill()
-		if s := c.BrokeDown(); s != "" {
-			return fmt.Errorf("a child process reported: %s", s)
-		}
-		return nil
-	})
-	if _, err := c.answer(10*time.Second, "a child process to open its client"); err != nil {
-		t.fail("%w", err)
-	}
+	t.cleanup(func() error { c.Kill(); return nil })
 	return c
 }
 

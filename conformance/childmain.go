@@ -20,24 +20,37 @@ import (
 // Child returns at once, unless this process is a child of the suite. Then it carries out
 // the suite's orders, and ends the process. Run calls it first. A program that uses
 // Verify must call it before anything else.
-func Child(s Subject) {
+func Child(s Subject) { childOf(nil, s) }
+
+// childOf is Child in a test, which may be nil.
+func childOf(test any, s Subject) {
 	url, ok := os.LookupEnv(childEnv)
 	if !ok {
 		return
 	}
+	if skew := os.Getenv(skewEnv); skew != "" {
+		answer(told(withSkew(test, skew, func() { serveOrders(s, url) })))
+		os.Exit(1)
+	}
+	serveOrders(s, url)
+}
+
+// answer sends a reply to the suite.
+func answer(r reply) {
+	_, _ = os.Stdout.WriteString(replyMark)
+	if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
+		os.Exit(1) // the suite is gone
+	}
+}
+
+// serveOrders opens a client and carries out orders. It ends the process.
+func serveOrders(s Subject, url string) {
 	if s.Open == nil {
 		s.Open = lock.Open
 	}
 	s.seam.fill()
 	if addr := os.Getenv(nameserverEnv); addr != "" { // only here, since the parent has other tests
 		net.DefaultResolver = nameserver.Resolver(addr)
-	}
-	out := json.NewEncoder(os.Stdout)
-	answer := func(r reply) {
-		_, _ = os.Stdout.WriteString(replyMark)
-		if err := out.Encode(r); err != nil {
-			os.Exit(1) // the suite is gone
-		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	l, err := s.Open(ctx, url)

@@ -1,6 +1,7 @@
 // Package conformance tests that a store which you wrote keeps the same rules as the
 // built-in ones. It runs its checks against a real server, with several clients and
-// processes, and with network faults. A failure names the broken rule.
+// processes, and with network faults. A failure names the broken rule, and for common mistakes
+// what the store must do.
 //
 //	func TestConformance(t *testing.T) {
 //		conformance.Run(t, conformance.Subject{Start: startServer})
@@ -18,6 +19,9 @@
 //
 // A check that needs a function which your Server lacks fails. To skip it instead, name the
 // missing ability in Subject.Without: see [Abilities].
+//
+// The check client-clock runs clients whose clock is wrong and stands still, in child processes.
+// It is reported as not run if the client then gives no answer, and without a [testing.T].
 //
 // A check is retried only if it failed on timing while the test process measurably stalled,
 // and the log then says so. Any other failure, such as two holders, is final.
@@ -108,7 +112,7 @@ type TestingT[T any] interface {
 // suite's orders, and ends the process.
 func Run[T TestingT[T]](t T, s Subject) {
 	t.Helper()
-	Child(s)
+	childOf(t, s)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	r, err := newRunner(s, Options{Args: []string{"-test.run=" + pattern(t.Name()), "-test.count=1", "-test.timeout=10m"}})
@@ -161,7 +165,7 @@ func runPhase[T TestingT[T]](ctx context.Context, t T, r *runner, p phase) {
 				t.Logf("%s", line)
 			}
 			if o.Err != nil {
-				t.Errorf("%s: %v\nthe rule: %s", c.Name, o.Err, c.Rule)
+				t.Errorf("%v", o.failure())
 			}
 		})
 	}

@@ -3,6 +3,7 @@ package conformance
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,17 @@ type Seam struct {
 func (s Subject) With(x Seam) Subject {
 	s.seam = seam{locker: x.Locker, handle: x.Handle, do: x.Do, tryDo: x.Do, fromContext: x.FromContext}
 	return s
+}
+
+// ChildOf is Child as Run calls it.
+func ChildOf(t *testing.T, s Subject) { childOf(t, s) }
+
+// ChecksWithRemedy returns the names in remedies.
+func ChecksWithRemedy() (names []string) {
+	for _, r := range remedies {
+		names = append(names, strings.Fields(r.checks)...)
+	}
+	return names
 }
 
 // Alone reports whether a check measures, and so has to run by itself.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,6 +129,12 @@ func (s *flawedStore) Do(ctx context.Context, claims []*driver.Claim) {
 		s.inTurn(ctx, c)
 		return
 	}
+	if strings.HasPrefix(s.flaw, "reads first") {
+		if _, err := s.Store.(*storeClient).ask(ctx, question{Op: "ping"}); err != nil {
+			c.Err = err
+			return
+		}
+	}
 	switch c.Op {
 	case driver.Take:
 		s.take(ctx, c)
@@ -190,13 +197,6 @@ func (s *flawedStore) take(ctx context.Context, c *driver.Claim) {
 		return
 	}
 
-	if s.flaw == "reads first, and takes late requests" {
-		if _, err := s.Store.(*storeClient).ask(ctx, question{Op: "ping"}); err != nil {
-			c.Err = err
-			return
-		}
-	}
-
 	s.Store.Do(ctx, []*driver.Claim{c})
 
 	held := c.State == driver.Held || c.State == driver.Queued
@@ -219,13 +219,17 @@ func (s *flawedStore) take(ctx context.Context, c *driver.Claim) {
 		if c.State == driver.Unknown || c.State == driver.Gone {
 			c.Answer = driver.Answer{State: driver.Queued}
 		}
+	case "reads first, and takes a lost answer for a refusal":
+		if c.State == driver.Unknown {
+			c.Answer = driver.Answer{State: driver.Held}
+		}
 	case "does not tell the owner":
 		c.Holder = ""
 	case "does not tell the time left":
 		if held {
 			c.Left = 0
 		}
-	case "forgets a grant without an answer":
+	case "forgets a grant without an answer", "reads first, and forgets a grant without an answer":
 		if c.State == driver.Unknown {
 			c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrUnavailable}
 		}
@@ -263,7 +267,8 @@ func (s *flawedStore) renew(ctx context.Context, c *driver.Claim) {
 		defer cancel()
 	}
 	s.Store.Do(ctx, []*driver.Claim{c})
-	if c.State == driver.Unknown && s.flaw == "takes an outage for a loss" {
+	takesForLoss := s.flaw == "takes an outage for a loss" || s.flaw == "reads first, and takes a lost answer for a loss"
+	if c.State == driver.Unknown && takesForLoss {
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 	}
 }
@@ -304,6 +309,11 @@ func (s *flawedStore) free(ctx context.Context, c *driver.Claim) {
 	switch s.flaw {
 	case "takes every release for a loss":
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
+	case "reads first, and repeats a release":
+		if c.State == driver.Unknown {
+			c.Answer = driver.Answer{}
+			s.Store.Do(ctx, []*driver.Claim{c})
+		}
 	case "takes every release for done", "grants a held lock at times": // or the release would give the latter away first
 		c.Answer = driver.Answer{State: driver.Gone}
 	case "fails the first release":

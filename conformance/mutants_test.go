@@ -120,6 +120,8 @@ var mutants = []mutant{
 	{"keeps its tokens in the entry", broken, map[string]string{"tokens-grow-after-theft": "after the entry was taken away"}},
 	{"forgets tokens in a crash", broken, map[string]string{"tokens-grow-over-restart": ""}},
 	{"forgets locks in a crash", broken, map[string]string{"locks-survive-restart": "another got the lock"}},
+	{"sets the expiry by the client's clock", broken, map[string]string{"client-clock": "holder's clock was 2m0s behind: two holders"}},
+	{"compares the expiry with the client's clock", broken, map[string]string{"client-clock": "its clock was 2m0s ahead: two holders"}},
 	{"keeps readers apart", broken, map[string]string{"readers-share": "held by"}},
 	{"lets readers in beside a writer", broken, map[string]string{"readers-share": "TryAcquire got the lock", "readers-and-writers": "beside"}},
 	{"lets readers overtake", broken, map[string]string{"writer-gets-its-turn": "writer starved"}},
@@ -160,6 +162,11 @@ var mutants = []mutant{
 	{"takes late requests of readers", broken, map[string]string{"late-request": "came late"}},
 	{"keeps a claim from itself", broken, map[string]string{"lost-answer-of-try": "held by"}},
 	{"forgets a grant without an answer", broken, map[string]string{"lost-grant-is-freed": "could not be acquired", "lost-answer-of-try": "could not be acquired"}},
+	{"reads first, and takes a lost answer for a refusal", broken, map[string]string{"lost-answer-of-write": "must not be held"}},
+	{"reads first, and forgets a grant without an answer", broken, map[string]string{"lost-answer-of-write": "could not be acquired"}},
+	{"reads first, and keeps a claim from itself", broken, map[string]string{"lost-answer-of-write": "held by"}},
+	{"reads first, and takes a lost answer for a loss", broken, map[string]string{"lost-answer-of-update": "Extend of a held lock"}},
+	{"reads first, and repeats a release", broken, map[string]string{"lost-answer-of-update": "Release of a held lock"}},
 	{"trusts from the answer", broken, map[string]string{"late-grant": "before its other holder"}},
 	{"trusts its lock for too long", broken, map[string]string{"cut-off-holder-stops-first": "still returns nil", "stopped-holder": ""}},
 	{"takes an outage for a loss", broken, map[string]string{"blip-is-survived": "by an outage", "short-pause": "while the server hung", "distance-is-no-fault": "was lost"}},
@@ -252,7 +259,7 @@ var mutants = []mutant{
 }
 
 // TestChild is what child processes of the tests with a store run.
-func TestChild(t *testing.T) { conformance.Child(broken("")) }
+func TestChild(t *testing.T) { conformance.ChildOf(t, broken("")) }
 
 // TestAloneChild is what those of alonePerProcess run.
 func TestAloneChild(t *testing.T) { conformance.Child(alonePerProcess("")) }
@@ -317,6 +324,9 @@ func TestMutants_Long(t *testing.T) {
 							t.Fatalf("a locker that %s passes the check %s", m.flaw, check)
 						}
 						t.Logf("%v: %.600v", took.Round(time.Millisecond), err)
+						if strings.Contains(err.Error(), "%!") {
+							t.Errorf("the message is garbled: %v", err)
+						}
 						if !want.MatchString(err.Error()) {
 							t.Errorf("a locker that %s fails the check %s, but not for its flaw, which would match %q: %v", m.flaw, check, says, err)
 						}
@@ -337,6 +347,8 @@ func TestNoExcuse(t *testing.T) {
 		"expires early": "expiry-is-told-first", "trusts from the answer": "late-grant", "gives each holder the same token": "tokens-grow",
 		"keeps its tokens in the entry": "tokens-grow-after-theft", "gives falling tokens": "token-stays", "cuts its tokens": "stale-writer",
 		"is re-entrant by owner": "same-owner-excludes", "forgets locks in a crash": "locks-survive-restart",
+		"sets the expiry by the client's clock": "client-clock", "compares the expiry with the client's clock": "client-clock",
+		"reads first, and takes a lost answer for a refusal": "lost-answer-of-write",
 	} {
 		t.Run(flaw, func(t *testing.T) {
 			t.Parallel()

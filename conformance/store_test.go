@@ -64,6 +64,7 @@ type question struct {
 	Wait          bool
 	Others        int
 	Record        int64
+	Now           time.Time // on the client's clock; only with a flaw
 }
 
 type answerLine struct {
@@ -94,7 +95,7 @@ func startStore(flaw string) (*conformance.Server, error) {
 		return s.kill()
 	}
 	return &conformance.Server{
-		URL: "teststore://" + s.addr + "?flaw=" + strings.ReplaceAll(flaw, " ", "%20"), Stop: stop,
+		URL: "teststore://" + s.addr + "?flaw=" + strings.NewReplacer(" ", "%20", "'", "%27").Replace(flaw), Stop: stop,
 		Pause: s.pause, Resume: s.resume, Kill: s.kill, Restart: s.start, Steal: s.steal, Residue: s.residue, Login: s.login,
 	}, nil
 }
@@ -291,6 +292,9 @@ func (s *store) rival(q question, key string) *storeEntry {
 
 func (s *store) answer(q question) answerLine {
 	key := s.key(string(q.Key))
+	if s.flaw == "compares the expiry with the client's clock" && q.Op == "acquire" {
+		s.entries[key] = slices.DeleteFunc(s.entries[key], func(e *storeEntry) bool { return q.Now.After(e.until) })
+	}
 	var e *storeEntry // the question's own, or else another's
 	for _, o := range s.live(key) {
 		if e == nil || o.id == q.ID {
@@ -366,7 +370,7 @@ func (s *store) acquire(q question, key string, e *storeEntry) answerLine {
 	case s.flaw == "has a slot too many" && q.Others > 0 && q.Others < driver.Any:
 		q.Others++
 	}
-	mine := e != nil && (e.id == q.ID && s.flaw != "keeps a claim from itself" || s.flaw == "is re-entrant by owner" && e.owner == q.Owner)
+	mine := e != nil && (e.id == q.ID && !strings.HasSuffix(s.flaw, "keeps a claim from itself") || s.flaw == "is re-entrant by owner" && e.owner == q.Owner)
 	if !mine {
 		e = s.rival(q, key)
 	}
@@ -413,6 +417,9 @@ func (s *store) grant(q question, key string) answerLine {
 	e := &storeEntry{id: q.ID, owner: s.owner, token: s.last, until: time.Now().Add(s.ttl(q.TTL)), ttl: q.TTL, others: q.Others}
 	if q.Others > 0 && s.flaw == "keeps the places of dead readers" {
 		e.until = e.until.Add(time.Hour)
+	}
+	if s.flaw == "sets the expiry by the client's clock" {
+		e.until = q.Now.Add(q.TTL)
 	}
 	if s.waited[q.ID] && s.flaw == "gives a waiter a short lease" {
 		e.until = time.Now().Add(time.Second)

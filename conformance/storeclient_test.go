@@ -61,6 +61,7 @@ func (b *storeClient) ask(ctx context.Context, q question) (a answerLine, err er
 		}
 	}()
 	q.User, q.Pass = b.user, b.pass
+	q.Now = time.Now()
 	c, err := b.pool.get(ctx, b.addr)
 	if err != nil {
 		return a, errors.Join(errNotSent, err)

@@ -37,12 +37,8 @@ func TestConformance_Maintenance(t *testing.T) {
 	t.Log(res)
 }
 
-func TestGuide_ServerWithOnlyAURL_Passes_Long(t *testing.T) {
+func TestRun_ServerWithOnlyAURL_Passes_Long(t *testing.T) {
 	expect.Slow(t)
-	page, err := os.ReadFile("../docs/internals/writing.md")
-	expect.OK(t, err)
-	_, list, _ := strings.Cut(string(page), `Without: []string{"`)
-	list, _, _ = strings.Cut(list, `"}`)
 	conformance.Run(t, conformance.Subject{
 		Start: func(ctx context.Context) (*conformance.Server, error) {
 			server, err := broken("").Start(ctx)
@@ -51,7 +47,7 @@ func TestGuide_ServerWithOnlyAURL_Passes_Long(t *testing.T) {
 			}
 			return &conformance.Server{URL: server.URL, Stop: server.Stop}, nil
 		},
-		Without: strings.Split(list, `", "`),
+		Without: []string{"Steal", "Residue", "Pause", "Restart", "Login", "SmallestPool"},
 	})
 }
 
@@ -68,6 +64,52 @@ func TestChecksAreNamed(t *testing.T) {
 		}
 		names[c.Name] = true
 	}
+	for _, name := range conformance.ChecksWithRemedy() {
+		if !names[name] {
+			t.Errorf("%s has a remedy, but is no check or has two", name)
+		}
+		delete(names, name)
+	}
+}
+
+func TestFailure_NamesTheRuleAndTheRemedy(t *testing.T) {
+	res, err := conformance.Verify(t.Context(), broken("does not tell the owner"), conformance.Options{Only: []string{"owner-is-shown"}})
+	expect.OK(t, err)
+	want := regexp.MustCompile(`\nthe rule: A HeldError .*\nwhat to check: .*name Owner in Subject.Without`)
+	if err := res.Err(); err == nil || !want.MatchString(err.Error()) {
+		t.Errorf("got %v, want a match of %v", err, want)
+	}
+}
+
+// A correct client may need its timers, or crash in a synctest bubble.
+func TestClientClock_ClientCannotRunWithAStoppedClock_IsNotRun(t *testing.T) {
+	for child, reason := range map[string]string{"TestCrashingChild": "fatal error", "TestAloneChild": "only conformance.Run"} {
+		res, err := conformance.Verify(t.Context(), broken(""), conformance.Options{Only: []string{"client-clock"}, Args: childArgs(child)})
+		expect.OK(t, err)
+		if o := res.Outcomes[0]; o.Err != nil || !strings.Contains(o.Skipped, reason) {
+			t.Errorf("with %s the error is %v, and the reason for not running %q; want only a reason with %q", child, o.Err, o.Skipped, reason)
+		}
+	}
+}
+
+// TestCrashingChild is a child whose client shares a channel with a goroutine outside the bubble.
+func TestCrashingChild(t *testing.T) {
+	shared := make(chan chan struct{})
+	s := broken("")
+	s.Open = func(ctx context.Context, url string, opts ...lock.SetupOption) (lock.Locker, error) {
+		done := make(chan struct{})
+		shared <- done
+		<-shared
+		return lock.Open(ctx, url, opts...)
+	}
+	go func() {
+		if done, ok := <-shared; ok {
+			close(done)
+			shared <- nil
+		}
+	}()
+	conformance.ChildOf(t, s)
+	close(shared)
 }
 
 // inMemory is a correct store without the functions of Server.
@@ -159,8 +201,8 @@ func (panics) Acquire(context.Context, string, ...lock.Option) (*lock.Handle, er
 	panic("out of order")
 }
 
-// TestWithoutPackageTesting: programs may link the suite.
-func TestWithoutPackageTesting(t *testing.T) {
+// TestImports: programs may link the suite.
+func TestImports(t *testing.T) {
 	wd, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +213,7 @@ func TestWithoutPackageTesting(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, i := range p.Imports {
-			if i == "testing" || strings.Contains(i, ".") && !strings.HasPrefix(i, "github.com/interlock-go/lock") && !strings.HasPrefix(i, "golang.org/x/sys") {
+			if strings.Contains(i, ".") && !strings.HasPrefix(i, "github.com/interlock-go/lock") && !strings.HasPrefix(i, "golang.org/x/sys") {
 				t.Errorf("%s imports %s", dir, i)
 			}
 		}

@@ -42,6 +42,14 @@ func (t *T) must(err error) {
 
 func (t *T) fail(format string, args ...any) { panic(abort{fmt.Errorf(format, args...)}) }
 
+// orNone makes an error that may be nil fit for the verb %w.
+func orNone(err error) error {
+	if err == nil {
+		return errors.New("no error")
+	}
+	return err
+}
+
 // caught calls f, and turns an abort into an error.
 func caught(f func() error) (err error) {
 	defer func() {

@@ -50,7 +50,7 @@ func (r *Result) Err() error {
 	var errs []error
 	for _, o := range r.Outcomes {
 		if o.Err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w\nthe rule: %s", o.Check.Name, o.Err, o.Check.Rule))
+			errs = append(errs, o.failure())
 		}
 	}
 	return errors.Join(errs...)
@@ -72,7 +72,7 @@ func (r *Result) String() string {
 	return fmt.Sprintf("%d checks passed, %d failed, %d not run", passed, failed, skipped)
 }
 
-// Verify runs the suite without package testing. It returns an error only if the suite
+// Verify runs the suite outside of go test. It returns an error only if the suite
 // could not run; failed checks are in the Result.
 func Verify(ctx context.Context, s Subject, o Options) (*Result, error) {
 	r, err := newRunner(s, o)
@@ -277,8 +277,10 @@ func (r *runner) missing(ability string) error {
 	if there {
 		return nil
 	}
-	return fmt.Errorf("the check needs %s, which the Subject does not have: give it, or name it in Subject.Without", ability)
+	return fmt.Errorf("the check needs %s, %w", ability, errMissingAbility)
 }
+
+var errMissingAbility = errors.New("which the Subject does not have: give it, or name it in Subject.Without")
 
 // perform runs one check within its time limit. It tries again only if nothing but timing
 // assertions failed, during a measured stall.
@@ -314,8 +316,16 @@ func (r *runner) perform(ctx context.Context, c Check) Outcome {
 		o.Log = append(o.Log, fmt.Sprintf("timing assertion retried after a stall of %v: %v", r.stalls.since(start).Round(time.Millisecond), o.Err))
 	}
 	o.Took = time.Since(began)
+	if reason, ok := errors.AsType[notRunError](o.Err); ok {
+		o.Err, o.Skipped = nil, string(reason)
+	}
 	return o
 }
+
+// notRunError ends a check that finds only while it runs that it cannot judge this store.
+type notRunError string
+
+func (e notRunError) Error() string { return string(e) }
 
 // attempt runs a check until it ends or ctx does.
 func (r *runner) attempt(t *T, bound time.Duration) error {
