@@ -35,12 +35,16 @@ import (
 //  1. Write a type with the three methods of Store. If the store can tell a
 //     waiter that its turn has come, make it a [Waiter] too; if it can tell who has a
 //     lock, an [Inspector]. [Recorder], [Detacher] and [Watcher] are optional too.
-//  2. Write an [Opener] for its URLs, and call [Register] in an init function.
+//  2. Write an [Opener] for its URLs, and call [Register] in an init function. Like every
+//     store, give it the parameter prefix: only clients with the same one exclude each other.
 //  3. Prove it with one line in a test:
 //     conformance.Run(t, conformance.Subject{Start: …})
 //
 // # What holds for every call
 //
+//   - The server's clock ends a lock, never a client's wall clock, which may be wrong by any
+//     amount. Send the TTL as a duration. If the server has no clock, a waiter may take over a
+//     lock whose entry it has seen unchanged for a whole TTL, as measured by [Now].
 //   - Names are any bytes. Two names must never share a key in the store: encode them
 //     injectively, or hash them to 128 bits or more.
 //   - Turn the client's own retries off. If they cannot be turned off, each
@@ -141,8 +145,9 @@ type Claim struct {
 
 	// Keep, with Free, is how much longer to keep others out. The store ends the lock
 	// after that time, even if nobody asks again, and answers Granted with the time that
-	// is Left. A store that cannot set such a time renews the lock instead, and Free is
-	// called again in time. Keep is at most MaxTTL: for a longer MinHold, Free is repeated too.
+	// is Left. A store that cannot set such a time renews the lock instead, and must set Left to
+	// the TTL, so that Free is called again in time. Keep is at most MaxTTL: for a longer
+	// MinHold, Free is repeated too.
 	// Keep is a minimum: a late Renew may lengthen it, to one TTL from its arrival at most.
 	Keep time.Duration
 
@@ -216,12 +221,15 @@ const (
 // Traits are what a [Store] promises, and how it wants to be called.
 type Traits struct {
 	Guarantees
-	Tied  bool          // the store frees a process's locks as soon as the process ends, whatever Guarantees.Ends says
-	Slack time.Duration // a holder stops trusting its lock this long, plus a hundredth of the TTL, before the TTL ends
-	Batch int           // how many claims a call may have; 0 stands for 1
+	Tied bool // the store frees a process's locks as soon as the process ends, whatever Guarantees.Ends says
+	// Slack is by how much the server may end a lock early, such as the resolution of its clock,
+	// plus a few milliseconds. A holder stops trusting its lock this long, plus a hundredth of the
+	// TTL, before the TTL ends.
+	Slack time.Duration
+	Batch int // how many claims a call may have; 0 stands for 1
 	// Prompt says that Do obeys a user's ctx: it returns when ctx ends, even in the middle
 	// of a request, and without harm to other claims. Package lock then makes a call for
-	// one claim on the caller's goroutine.
+	// one claim on the caller's goroutine, which is a little faster. False is always safe.
 	Prompt bool
 	// Calls is how many calls may be under way at a time, besides renewals; 0 stands for
 	// 64. Claims share a call only when that many are under way. With a large Batch, a
