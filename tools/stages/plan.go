@@ -99,7 +99,7 @@ var plan = []stage{
 	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
-		{in: "...", except: suites + programs + mainStores + sqlStores + fences + simulators + "test/identity examples/faults", skip: suffixed},
+		{in: "...", except: suites + programs + mainStores + sqlStores + fences + simulators + "test/identity examples/faults examples/natsstore", skip: suffixed},
 	}},
 	{"identity", gateTier, []step{{in: "test/identity", skip: long}}}, // alone: it starts dozens of servers
 	{"simulators", gateTier, []step{{in: simulators, skip: long, mode: noRace}}},
@@ -118,6 +118,10 @@ var plan = []stage{
 	{"command-tools", fullTier(), []step{{in: wholeCommand, run: commandTools, skip: suffixed}}},
 	{"demo-and-compare", fullTier(), []step{{script: command("scripts/demo")}, {script: command("scripts/compare", "--rounds=1")}}},
 	{"faults-example", fullTier(), []step{{in: "examples/faults"}}},
+	{"nats-example", fullTier(), []step{
+		{script: command("env", "GOWORK=off", "go", "build", "-C=tools/natsserver", "-o=../../bin/nats-server", "github.com/nats-io/nats-server/v2")},
+		{in: "examples/natsstore", env: []string{"NATS_SERVER=../../bin/nats-server"}},
+	}},
 	{"long-stores", fullTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
 	{"long-others", fullTier("long"), []step{
 		{in: "...", except: suites + mainStores + sqlStores + simulators, run: long},
@@ -126,7 +130,7 @@ var plan = []stage{
 	}},
 	{"stall", fullTier(), []step{{in: "test/soak", run: stall, mode: noRace}}},
 	{"long-checks", fullTier(), []step{
-		{in: "...", except: "conformance memory file", run: "^TestConformance", subtests: longChecks, env: longLoops, extra: true},
+		{in: "...", except: "conformance memory file examples/natsstore", run: "^TestConformance", subtests: longChecks, env: longLoops, extra: true},
 		{in: "memory redis " + builtCommand, run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
 	}},
 	{"extra", fullTier(), []step{
