@@ -41,6 +41,7 @@ var (
 	pollTenants func(ctx context.Context, lists chan<- []string)
 	serveTenant func(ctx context.Context, name string, t leader.Term) error
 	sell func(ctx context.Context, tx *sql.Tx, sku string) error
+	startServer func(ctx context.Context) (*conformance.Server, error)
 	testCheckout func(t *testing.T, l lock.Locker)
 	orm *gorm.DB
 	cart map[string]int
