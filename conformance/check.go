@@ -28,6 +28,9 @@ type Check struct {
 
 const defaultBound = 40 * time.Second
 
+// usualMinTTL is the greatest MinTTL for which the bounds suffice.
+const usualMinTTL = 2 * time.Second
+
 // manyCallsBound is for a check with hundreds of calls in a row, each of which has its own timeout.
 const manyCallsBound = 3 * defaultBound
 

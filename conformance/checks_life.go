@@ -176,12 +176,14 @@ func doWaitsForItsFunction(ctx context.Context, t *T) error {
 			return fmt.Errorf("Do did not call its function: %w", orNone(err))
 		}
 		closing := make(<-chan error)
+		span := ttl + ttl/2
 		if end == "its ctx was cancelled" {
 			cancel()
 		} else {
 			closing = t.start(a.Close)
+			span = min(span, 3*time.Second) // Close waits for the function for only 5 s
 		}
-		for until := time.Now().Add(ttl + ttl/2); time.Now().Before(until); t.pause(ttl / 10) {
+		for until := time.Now().Add(span); time.Now().Before(until); t.pause(span / 15) {
 			b.mustBeHeld(name, "Do's function still runs, though "+end)
 		}
 		var granted time.Duration

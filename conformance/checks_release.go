@@ -86,7 +86,7 @@ func lateReleaseSparesOthers(ctx context.Context, t *T) error {
 	if p != nil {
 		p.SetMode(faultproxy.Blackhole) // requests of the late holder arrive after the next one's grant
 	}
-	next := b.take(name, lock.TTL(2*ttl))
+	next := b.takeWithin(ttl+opBound, name, lock.TTL(2*ttl))
 	if p != nil {
 		p.SetMode(faultproxy.Pass)
 	}
@@ -284,7 +284,7 @@ func minHoldOutlivesClose(ctx context.Context, t *T) error {
 	h, err := b.acquire(ctx, name)
 	t.must(err)
 	if took := time.Since(began); took < hold {
-		return fmt.Errorf("another got the lock %v after the acquisition, MinHold is %v: Close ended it", took, hold)
+		return fmt.Errorf("another got the lock %v after the acquisition, MinHold is %v: Close ended it, or the store did", took, hold)
 	}
 	b.free(h)
 	return nil

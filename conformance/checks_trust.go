@@ -253,7 +253,9 @@ func extend(ctx context.Context, t *T) error {
 		return fmt.Errorf("Deadline moved by %v at Extend by a shorter TTL", d.Sub(before))
 	}
 	if g.Ends == lock.EndsClock {
-		b.mustBeHeldBy(h, "a shorter TTL does not end what was confirmed")
+		for end := time.Now().Add(ttl + ttl/2); time.Now().Before(end); t.pause(ttl / 10) {
+			b.mustBeHeldBy(h, "a shorter TTL does not end what was confirmed")
+		}
 		b.mustBeFree(name, longer+t.expiryLag(), "no Extend followed")
 		return nil
 	}

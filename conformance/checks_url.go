@@ -155,8 +155,12 @@ func urlPassword(ctx context.Context, t *T) error {
 		secret + "+a+b":                      secret + "+a%2Bb",
 	} {
 		t.must(server.Login(ctx, user, password))
-		c := t.openURL(withUser(server.URL, user+":"+written))
-		c.mustBeFree(t.name(), opBound, "it was never held")
+		if err := caught(func() error {
+			t.openURL(withUser(server.URL, user+":"+written)).mustBeFree(t.name(), opBound, "it was never held")
+			return nil
+		}); err != nil {
+			return fmt.Errorf("with a password that ends in %q: %w", strings.TrimPrefix(password, secret), err)
+		}
 	}
 	var log child.Noise
 	for what, userinfo := range map[string]string{

@@ -97,6 +97,8 @@ func (s *flawedStore) Traits() driver.Traits {
 		t.Fencing = driver.FencingNone
 	case "trusts its lock for too long":
 		t.Slack = -10 * time.Minute
+	case "has more slack than TTL":
+		t.Slack = time.Minute
 	}
 	return t
 }

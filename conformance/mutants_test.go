@@ -104,6 +104,7 @@ var mutants = []mutant{
 	{"counts in whole seconds", broken, map[string]string{"ttl-is-kept": "another got the lock after"}},
 	{"expires early", broken, map[string]string{"expiry-is-told-first": "still returned nil", "grace": "another got the lock", "min-hold": "another got the lock"}},
 	{"renewal keeps the first TTL", broken, map[string]string{"extend": ""}},
+	{"shortens a lock in a renewal", broken, map[string]string{"extend": "a shorter TTL does not end what was confirmed"}},
 	{"renews only who has the lock alone", broken, map[string]string{"renewal-keeps": "two holders|no longer held at the store"}},
 	{"keeps no reader's MinHold", broken, map[string]string{"min-hold": "another got the lock"}},
 	{"renews whoever asks", broken, map[string]string{"theft-is-told": "hear that its entry was taken away", "do-tells-loss": "had not ended"}},

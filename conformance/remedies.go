@@ -48,12 +48,16 @@ var remedies = []struct{ checks, advice string }{
 		"Send the TTL as a duration, and let the server's clock end the lock. Never write or compare a time from the client's time.Now.",
 	},
 	{
-		"ttl-is-kept expiry-is-told-first cut-off-holder-stops-first shortest-ttl",
-		"A lock must last for Claim.TTL. Set Traits.TTLStep and MinTTL if the server counts in larger units, and Traits.Slack to the time by which it may end a lock early.",
+		"ttl-is-kept expiry-is-told-first cut-off-holder-stops-first shortest-ttl max-hold grace",
+		"A lock must last for the whole Claim.TTL. If the server counts in larger units, set Traits.TTLStep and MinTTL. If it can end an entry up to one unit early, add that unit to every TTL.",
+	},
+	{
+		"extend",
+		"Renew must set the new TTL, but never shorten the time that is left. If the store cannot, leave Guarantees.Extend false.",
 	},
 	{
 		"min-hold min-hold-outlives-close",
-		"A Free with Claim.Keep must leave the lock in place, and answer Granted with Answer.Left set to the time for which the lock now lasts. Close must free nothing.",
+		"A Free with Claim.Keep must leave the lock in place, and answer Granted with Answer.Left set to the time for which the lock now lasts at least. Close must free nothing.",
 	},
 	{
 		"names-are-separate name-hashes-are-wide",
@@ -92,31 +96,50 @@ var remedies = []struct{ checks, advice string }{
 		"Revoke must mark the entry and leave it in place, so that the next Renew answers Gone with driver.ErrRevoked. If the store cannot, name Break in Subject.Without.",
 	},
 	{
+		"dns-outage silent-address moved-name moved-name-leaves-running-server",
+		"Give the client a dialer that remembers the last addresses of a host name, and replaces a silent or outdated connection. If it cannot have one, leave Subject.Maintenance false.",
+	},
+	{
 		"url-mistakes",
 		"The Opener must read its parameters and call URL.Check before it connects.",
 	},
 	{
 		"url-password",
-		"Log in with URL.User and URL.Password, and do not wrap a refused login in driver.ErrUnavailable. If the server has no passwords, name Login in Subject.Without.",
+		"Log in with URL.User and URL.Password, and do not wrap a refused login in driver.ErrUnavailable. If the server has no passwords, or none with these characters, name Login in Subject.Without.",
 	},
 }
 
-// takenAdvice is for a symptom that one mistake causes in many checks.
-const takenAdvice = "A holder's entry was gone or replaced. Take must be atomic, Free must compare the claim's ID, and the server must keep an entry for its whole TTL."
+// remedy returns what to check after a failure, or "". One mistake can fail many checks, so its
+// symptom counts before the name of the check.
+func (o Outcome) remedy() string {
+	lost, isLost := errors.AsType[*lock.LostError](o.Err)
+	entryWasTaken := isLost && lost.Cause == lock.CauseTaken
+	switch {
+	case errors.Is(o.Err, errMissingAbility): // the error says what to do
+		return ""
+	case strings.Contains(o.Err.Error(), "lease expired before the reply arrived"): // a child's error is only text
+		return "Traits.MinTTL must be several times as long as Traits.Slack and a request together."
+	case entryWasTaken && !mayLoseEntry(o.Check):
+		return "A holder's entry was gone or replaced. Take must be atomic, Free must compare the claim's ID, and the server must keep an entry for its whole TTL."
+	}
+	for _, r := range remedies {
+		if slices.Contains(strings.Fields(r.checks), o.Check.Name) {
+			return r.advice
+		}
+	}
+	return ""
+}
+
+// mayLoseEntry reports whether the check's own fault can explain a missing entry.
+func mayLoseEntry(c Check) bool {
+	return c.Name == "lost-answer-of-update" || slices.Contains(c.needs, needSteal)
+}
 
 // failure returns the error of a failed check, with its rule and any remedy.
 func (o Outcome) failure() error {
 	err := fmt.Errorf("%s: %w\nthe rule: %s", o.Check.Name, o.Err, o.Check.Rule)
-	if errors.Is(o.Err, errMissingAbility) { // the fault is the Subject's, and the error says what to do
-		return err
-	}
-	if lost, ok := errors.AsType[*lock.LostError](o.Err); ok && lost.Cause == lock.CauseTaken {
-		err = fmt.Errorf("%w\nwhat to check: %s", err, takenAdvice)
-	}
-	for _, r := range remedies {
-		if slices.Contains(strings.Fields(r.checks), o.Check.Name) {
-			err = fmt.Errorf("%w\nwhat to check: %s", err, r.advice)
-		}
+	if remedy := o.remedy(); remedy != "" {
+		return fmt.Errorf("%w\nwhat to check: %s", err, remedy)
 	}
 	return err
 }

@@ -73,11 +73,19 @@ func TestChecksAreNamed(t *testing.T) {
 }
 
 func TestFailure_NamesTheRuleAndTheRemedy(t *testing.T) {
-	res, err := conformance.Verify(t.Context(), broken("does not tell the owner"), conformance.Options{Only: []string{"owner-is-shown"}})
-	expect.OK(t, err)
-	want := regexp.MustCompile(`\nthe rule: A HeldError .*\nwhat to check: .*name Owner in Subject.Without`)
-	if err := res.Err(); err == nil || !want.MatchString(err.Error()) {
-		t.Errorf("got %v, want a match of %v", err, want)
+	expect.Slow(t)
+	t.Parallel()
+	for _, c := range []struct{ flaw, check, remedy string }{
+		{"does not tell the owner", "owner-is-shown", "name Owner in Subject.Without"},
+		{"takes every release for a loss", "token-base", "entry was gone or replaced"},
+		{"has more slack than TTL", "owner-is-shown", "Traits.Slack"},
+	} {
+		res, err := conformance.Verify(t.Context(), broken(c.flaw), conformance.Options{Only: []string{c.check}})
+		expect.OK(t, err)
+		want := regexp.MustCompile(`\nthe rule: .+\nwhat to check: .*` + c.remedy)
+		if err := res.Err(); err == nil || !want.MatchString(err.Error()) {
+			t.Errorf("a store that %s: got %v, want a match of %v", c.flaw, err, want)
+		}
 	}
 }
 

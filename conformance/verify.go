@@ -298,6 +298,9 @@ func (r *runner) perform(ctx context.Context, c Check) Outcome {
 	if bound == 0 {
 		bound = defaultBound
 	}
+	if least := r.promise.MinTTL; least > usualMinTTL { // many checks wait for several TTLs
+		bound *= (least + usualMinTTL - 1) / usualMinTTL
+	}
 	if r.subject.Long {
 		bound *= 10
 	}
