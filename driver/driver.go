@@ -51,7 +51,8 @@ import (
 //     request must be safe to carry out twice.
 //   - Do not check names, TTLs or options: package lock refuses what Guarantees does
 //     not allow. But do not round a TTL: a store that counts in whole seconds, say,
-//     sets Traits.TTLStep.
+//     sets Traits.TTLStep. If its server can end a lock up to one step early, it adds that
+//     step to every TTL and Keep.
 //   - Do not put the operation, the lock's name or the store's before an error:
 //     package lock does. Keep secrets out.
 type Store interface {
@@ -222,9 +223,9 @@ const (
 type Traits struct {
 	Guarantees
 	Tied bool // the store frees a process's locks as soon as the process ends, whatever Guarantees.Ends says
-	// Slack is by how much the server may end a lock early, such as the resolution of its clock,
-	// plus a few milliseconds. A holder stops trusting its lock this long, plus a hundredth of the
-	// TTL, before the TTL ends.
+	// Slack is a holder's margin: it stops trusting its lock this long, plus a hundredth of the
+	// TTL, before the TTL ends. 10 ms suits most stores. It must be far below MinTTL, and does not
+	// allow the server to end a lock early.
 	Slack time.Duration
 	Batch int // how many claims a call may have; 0 stands for 1
 	// Prompt says that Do obeys a user's ctx: it returns when ctx ends, even in the middle

@@ -85,10 +85,11 @@ func (s *store) Traits() driver.Traits {
 		Guarantees: driver.Guarantees{
 			Backend: "nats", Ends: driver.EndsClock, MinTTL: time.Second, MaxTTL: 24 * time.Hour,
 			Fencing: driver.FencingDurable, Survives: driver.FaultRestart,
+			Extend: false, // a renewal replaces the TTL, so a shorter one would end the lock early
 		},
 		TTLStep: time.Second,
-		Slack:   10 * time.Millisecond, // NATS ends no message early, so a little is enough
-		Prompt:  false,                 // the client ignores ctx while it reconnects
+		Slack:   10 * time.Millisecond,
+		Prompt:  false, // the client can ignore ctx for 2 s while it connects, and no caller must wait for that
 	}
 }
 
@@ -98,8 +99,10 @@ func (s *store) Close() error {
 	return nil
 }
 
-// errConflict says that a write changed nothing, because another one came first.
-var errConflict = errors.New("written meanwhile")
+var (
+	errConflict = errors.New("another write came first") // so this one changed nothing
+	errForeign  = errors.New("not a lock's entry")
+)
 
 func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 	c := claims[0] // Traits.Batch is not set
@@ -183,6 +186,7 @@ type entry struct {
 }
 
 // subject encodes the name, which may have any bytes, so that no two names share a subject.
+// A server with short keys needs a hash instead, such as SHA-256.
 func (s *store) subject(name string) string {
 	return "interlock." + s.prefix + "." + base64.RawURLEncoding.EncodeToString([]byte(name))
 }
@@ -194,11 +198,13 @@ func (s *store) read(ctx context.Context, name string) (e entry, _ error) {
 	} else if err != nil {
 		return e, err
 	}
-	err = json.Unmarshal(m.Data, &e)
+	if err := json.Unmarshal(m.Data, &e); err != nil {
+		return e, fmt.Errorf("%w: message %d: %w", errForeign, m.Sequence, err)
+	}
 	e.seq, e.Token = m.Sequence, cmp.Or(e.Token, int64(m.Sequence))
 	age := s.began.Add(time.Since(s.opened)).Sub(m.Time)
 	e.left = max(0, min(e.TTL-age, e.TTL))
-	return e, err
+	return e, nil
 }
 
 // write replaces the message e.seq, and returns the new sequence number. It sends a duration, not
@@ -227,7 +233,8 @@ func (s *store) write(ctx context.Context, name string, e entry, ttl time.Durati
 // other error reaches the caller at once, as lock.ErrRefused.
 func classify(err error) error {
 	api, answered := errors.AsType[*jetstream.APIError](err)
-	if errors.Is(err, nats.ErrAuthorization) || answered && api.Code != http.StatusServiceUnavailable {
+	refused := answered && api.Code != http.StatusServiceUnavailable
+	if refused || errors.Is(err, nats.ErrAuthorization) || errors.Is(err, errForeign) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", driver.ErrUnavailable, err)

@@ -34,6 +34,8 @@ func TestConformance(t *testing.T) {
 			return startServer(ctx, program, t.TempDir())
 		},
 		SmallestPool: func(url string) string { return url }, // the client has one connection anyway
+		// Maintenance is not set: the client cannot reconnect while DNS fails, and leaves a
+		// silent address too late.
 	})
 }
 
