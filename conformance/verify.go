@@ -299,7 +299,8 @@ func (r *runner) perform(ctx context.Context, c Check) Outcome {
 		bound = defaultBound
 	}
 	if least := r.promise.MinTTL; least > usualMinTTL { // many checks wait for several TTLs
-		bound *= (least + usualMinTTL - 1) / usualMinTTL
+		times := int64((least + usualMinTTL - 1) / usualMinTTL)
+		bound *= time.Duration(times)
 	}
 	if r.subject.Long {
 		bound *= 10
