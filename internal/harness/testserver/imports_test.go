@@ -2,6 +2,7 @@ package testserver
 
 import (
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -25,11 +26,16 @@ func TestNotLinkedIn(t *testing.T) {
 		t.Fatalf("go list found %d packages with %d imports: too few to believe", len(others), len(seen))
 	}
 	for _, p := range seen {
-		for _, banned := range []string{here, sim, "github.com/testcontainers/", "github.com/moby/", "github.com/docker/", "github.com/alicebob/", "testing"} {
+		for _, banned := range []string{here, sim, "github.com/testcontainers/", "github.com/moby/", "github.com/docker/", "github.com/alicebob/"} {
 			if p == banned || (strings.HasSuffix(banned, "/") && strings.HasPrefix(p, banned)) {
 				t.Errorf("%s is linked into the library, the conformance suite or the command", p)
 			}
 		}
+	}
+	// The suite needs testing/synctest to set a client's clock.
+	others = slices.DeleteFunc(others, func(p string) bool { return p == "github.com/interlock-go/lock/conformance" })
+	if slices.Contains(goList(t, append([]string{"-deps"}, others...)...), "testing") {
+		t.Error("testing is linked into the library or the command")
 	}
 }
 
