@@ -133,7 +133,7 @@ func (c *Cell) awaitRenewalsSince(since time.Time) {
 func (c *Cell) CheckKept() {
 	c.Helper()
 	if lost := c.observations(LocksLost); len(lost) > 0 {
-		c.problem("a lock was lost too early: %s", lost[0].detail)
+		c.problem("%s: too early: %s", LocksLost, lost[0].detail)
 	}
 }
 

@@ -34,6 +34,10 @@
 //   - After Close no goroutine, connection or entry at the store is left.
 //   - Nothing printed the password.
 //
+// A cell runs once more, alone, if its only problems are lost or late locks and the machine stalled
+// for 2 s meanwhile. The summary names it, and its log has both runs. Two holders, falling tokens
+// and every other problem fail at once.
+//
 // # Declarations
 //
 // Each family of stores has a file, whose init function declares its actions, its exceptions, and

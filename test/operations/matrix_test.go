@@ -85,7 +85,11 @@ func TestMatrix_Long(t *testing.T) {
 // saveLog writes a cell's output to logDir, where it can be read while other cells run.
 func saveLog(t *testing.T, s spec, r result) {
 	path := filepath.Join(logDir, s.name()+".log")
-	text := fmt.Appendf(nil, "%sProcessor time: %.1f s\n", r.output, r.cpu.Seconds())
+	var text []byte
+	if r.firstRun != nil {
+		text = fmt.Appendf(text, "%s\nThe cell runs again, alone.\n\n", r.firstRun.output)
+	}
+	text = fmt.Appendf(text, "%sLongest stall of the machine: %.1f s\nProcessor time: %.1f s\n", r.output, r.stall.Seconds(), r.cpu.Seconds())
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, text, 0o644)); err != nil {
 		t.Error(err)
 	}
@@ -131,9 +135,20 @@ func (s spec) weight() int {
 	return 3 * max(weight(s.setup), 2)
 }
 
-// runCells runs each cell that -run selects as a subtest, the longest first. Starting servers takes
-// processor time, so only a few cells do that at once.
+// runCells runs each cell that -run selects as a subtest, in a process of its own.
 func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result)) {
+	stalls := watchStalls(t)
+	schedule(t, cells, func(s spec, started func()) result {
+		began := time.Now()
+		r := runProcess(t.Name(), s, started)
+		r.stall = stalls.longestSince(began)
+		return r
+	}, report)
+}
+
+// schedule runs the longest cells first. Starting servers takes processor time, so only a few cells
+// do that at once. A cell whose failure a stall may explain runs once more, alone.
+func schedule(t *testing.T, cells []spec, run func(s spec, started func()) result, report func(*testing.T, spec, result)) {
 	cells = slices.Clone(cells)
 	slices.SortStableFunc(cells, func(a, b spec) int { return cmp.Compare(b.action.Takes, a.action.Takes) })
 	running, starting := semaphore.NewWeighted(int64(*cellsAtOnce)), make(chan struct{}, runtime.GOMAXPROCS(0)+1)
@@ -143,16 +158,23 @@ func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result))
 		all.Go(func() {
 			defer next()
 			t.Run(s.name(), func(sub *testing.T) {
-				n := int64(min(s.weight(), *cellsAtOnce))
-				if err := running.Acquire(sub.Context(), n); err != nil { // cellTimeout bounds the wait
-					sub.Fatal(err)
+				runWithWeight := func(n int) result {
+					if err := running.Acquire(sub.Context(), int64(n)); err != nil { // cellTimeout bounds the wait
+						sub.Fatal(err)
+					}
+					defer running.Release(int64(n))
+					starting <- struct{}{}
+					started := sync.OnceFunc(func() { <-starting })
+					defer started()
+					next()
+					return run(s, started)
 				}
-				defer running.Release(n)
-				starting <- struct{}{}
-				started := sync.OnceFunc(func() { <-starting })
-				defer started()
-				next()
-				report(sub, s, runProcess(t.Name(), s, started))
+				r := runWithWeight(min(s.weight(), *cellsAtOnce))
+				if first := r; first.mayRunAgain() {
+					r = runWithWeight(*cellsAtOnce)
+					r.firstRun = &first
+				}
+				report(sub, s, r)
 			})
 		})
 		<-turn.Done()
@@ -166,6 +188,8 @@ type result struct {
 	problems []string // none if it passed
 	skipped  bool
 	cpu      time.Duration // with that of its servers and commands
+	stall    time.Duration // the machine's longest meanwhile
+	firstRun *result       // if this is the second
 }
 
 var (
@@ -220,16 +244,19 @@ func (w *outputWatcher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// summary returns a grid of the results, and a line for each failed cell.
+// summary returns a grid of the results, and a line for each cell that failed or ran again.
 func summary(m matrix, results map[string]result) string {
 	var grid, failures strings.Builder
 	marks, rows := make(map[position]string), make(map[string]bool)
 	counts := make(map[string]int)
-	var cpu time.Duration
+	var cpu, stall time.Duration
 	for _, s := range m.cells {
 		r, ran := results[s.name()]
 		if !ran {
 			continue
+		}
+		if first := r.firstRun; first != nil {
+			fmt.Fprintf(&failures, "RAN AGAIN %s, after a stall of %.1f s: %.300s\n", s.name(), first.stall.Seconds(), strings.Join(first.problems, "; "))
 		}
 		mark := "."
 		switch {
@@ -244,7 +271,7 @@ func summary(m matrix, results map[string]result) string {
 		marks[position{s.setup.Name, s.action.Operation}] += mark
 		rows[s.setup.Name] = true
 		counts[mark]++
-		cpu += r.cpu
+		cpu, stall = cpu+r.cpu, max(stall, r.stall)
 	}
 	const nameWidth, width = 28, 8
 	for i, operation := range operations {
@@ -264,6 +291,6 @@ func summary(m matrix, results map[string]result) string {
 		}
 		fmt.Fprintln(&grid, strings.TrimRight(line, " "))
 	}
-	return fmt.Sprintf("\n%s\n%d passed (.), %d passed with a declared exception (e), %d failed (F), %d skipped (s); - does not apply\nProcessor time: %.0f s\n%s",
-		&grid, counts["."], counts["e"], counts["F"], counts["s"], cpu.Seconds(), &failures)
+	return fmt.Sprintf("\n%s\n%d passed (.), %d passed with a declared exception (e), %d failed (F), %d skipped (s); - does not apply\nProcessor time: %.0f s; longest stall of the machine: %.1f s\n%s",
+		&grid, counts["."], counts["e"], counts["F"], counts["s"], cpu.Seconds(), stall.Seconds(), &failures)
 }

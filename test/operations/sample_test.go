@@ -9,7 +9,7 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-// sampled names one cell of each operation, spread over the stores.
+// sampled names one cell of each operation, spread over the five main stores and the SQL table.
 var sampled = []string{
 	"etcd-cluster/restart",
 	"redis-sentinel/switchover",
@@ -17,13 +17,13 @@ var sampled = []string{
 	"redis-cluster/resharding",
 	"postgres/failover",
 	"zookeeper/silent",
-	"kubernetes/cannot-serve-429",
+	"redlock/cannot-serve",
 	"redis/full",
 	"redis/stall@tls@latency@many-locks@short-deadlines@no-connections",
-	"mysql/dns-outage",
+	"zookeeper/dns-outage",
 	"redlock/name-moves",
 	"postgres-table/no-connections",
-	"s3-minio/new-password",
+	"redis/new-password",
 	"etcd/token-expires",
 	"mariadb-table/open-transaction",
 	"postgres-pgbouncer/migration",
@@ -38,6 +38,17 @@ func TestSample_HasEachOperation(t *testing.T) {
 	for _, operation := range operations {
 		if !slices.ContainsFunc(m.sample(), func(s spec) bool { return s.action.Operation == operation.name }) {
 			t.Errorf("the sample has no cell of %s", operation.name)
+		}
+	}
+}
+
+// The other stores' servers need more processor time than a busy machine has left for the gate.
+func TestSample_KeepsToMainStoresAndSQLTable(t *testing.T) {
+	m, _ := declared.plan(catalog.All()) // TestDeclarations reports the error
+	allowed := onPage("redis", "redlock", "etcd", "zookeeper", "postgres", "sqltable")
+	for _, s := range m.sample() {
+		if !allowed(s.setup) || s.setup.Extra {
+			t.Errorf("the sample has %s", s.name())
 		}
 	}
 }
