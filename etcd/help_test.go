@@ -34,6 +34,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
 	}
+	expect.LongTestsByName()
 	os.Exit(m.Run())
 }
 

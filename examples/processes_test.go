@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 	if adapter := os.Getenv(adapterEnv); adapter != "" {
 		log.Fatal(adapter, ": ", work(context.Background(), adapter))
 	}
+	expect.LongTestsByName()
 	os.Exit(m.Run())
 }
 

@@ -37,6 +37,7 @@ var shared struct {
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4") // they wait most of the time
+	expect.LongTestsByName()
 	code := m.Run()
 	if shared.server != nil {
 		_ = shared.server.Stop()

@@ -21,6 +21,7 @@ const page = "../docs/backends/s3.md"
 
 func TestMain(m *testing.M) {
 	testserver.IsolateAWS()
+	expect.LongTestsByName()
 	m.Run()
 }
 

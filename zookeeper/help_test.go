@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
+	expect.LongTestsByName()
 	m.Run()
 	if shared.server != nil {
 		_ = shared.server.Stop()

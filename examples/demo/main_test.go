@@ -14,6 +14,7 @@ import (
 
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func TestMain(m *testing.M) {
@@ -22,6 +23,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	expect.LongTestsByName()
 	os.Exit(m.Run())
 }
 

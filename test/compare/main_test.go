@@ -20,6 +20,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	expect.LongTestsByName()
 	os.Exit(m.Run())
 }
 

@@ -121,6 +121,7 @@ func thenWork(err error, work func()) error {
 func TestMain(m *testing.M) {
 	spec := os.Getenv(holderVariable)
 	if spec == "" {
+		expect.LongTestsByName()
 		m.Run()
 		return
 	}

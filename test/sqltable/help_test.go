@@ -27,6 +27,7 @@ var must = expect.OK
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4") // they wait most of the time
+	expect.LongTestsByName()
 	m.Run()
 }
 

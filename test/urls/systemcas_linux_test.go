@@ -43,6 +43,7 @@ type opening struct {
 func TestMain(m *testing.M) {
 	encoded := os.Getenv(openingsVariable)
 	if encoded == "" {
+		expect.LongTestsByName()
 		os.Exit(m.Run())
 	}
 	if err := openAll(encoded); err != nil {

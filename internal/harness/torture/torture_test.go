@@ -32,6 +32,7 @@ var must = expect.OK
 func TestMain(m *testing.M) {
 	driver.Register(openFlawed, "flawed")
 	Client()
+	expect.LongTestsByName()
 	os.Exit(m.Run())
 }
 

@@ -64,6 +64,7 @@ func TestMain(m *testing.M) {
 			fmt.Fprintln(os.Stderr, "build interlock:", err)
 			return 1
 		}
+		expect.LongTestsByName()
 		return m.Run()
 	}())
 }
