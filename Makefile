@@ -1,7 +1,7 @@
 # What a developer types. The work itself is in scripts/, which CI calls too.
 
 .DEFAULT_GOAL := help
-.PHONY: quick test gate full help demo compare long extra oldest record acceptance operations compat lint bench soak containers release
+.PHONY: quick test gate full nightly help demo compare long extra oldest record acceptance operations compat lint bench soak containers release
 
 quick: ## after each edit: fast tests without servers, of the core and of the folders that you edited
 	scripts/stages quick
@@ -14,11 +14,14 @@ test: ## the library's fast tests, and Redis, Redlock, etcd, ZooKeeper and Postg
 gate: ## before a merge, as CI does: make test, the five stores' own tests, a sample of each longer suite, and the linter
 	.ci/run
 
-full: ## before a release: all tests; FROM=soak begins at that stage, RESUME=1 skips those that passed
+full: ## before a release: the gate, the soak, the matrix on the five stores and more; FROM=soak begins at that stage, RESUME=1 skips those that passed
 	scripts/stages $(if $(FROM),-from $(FROM)) $(if $(RESUME),-resume) full
 
+nightly: ## every test; it takes FROM and RESUME too
+	scripts/stages $(if $(FROM),-from $(FROM)) $(if $(RESUME),-resume) nightly
+
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 } /^full:/ { print "" }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 } /^nightly:/ { print "" }' $(MAKEFILE_LIST)
 
 demo: ## a paused process oversells stock, and a fencing token stops it; needs no server
 	@scripts/demo

@@ -27,7 +27,7 @@ jobs:
     container: &debian
       image: golang:1.26-bookworm # as root on Debian 12, the scripts install the servers
       # --init reaps orphans, or a killed process would seem to live on. Tests mount small disks and
-      # create PID namespaces, and make full starts a container engine, which needs the host's
+      # create PID namespaces, and make nightly starts a container engine, which needs the host's
       # cgroups and a /tmp that is no overlay. Each Postgres takes shared memory.
       options: --init --privileged --cgroupns=host --volume /tmp --shm-size=1g
     steps:
@@ -41,7 +41,7 @@ jobs:
         with: {init-shell: none}
       - run: make ${{ matrix.target }}
 
-  plan: # tools/stages/plan.go divides make full into jobs
+  plan: # tools/stages/plan.go divides make nightly into jobs
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 10
@@ -53,11 +53,11 @@ jobs:
         with: {go-version: "1.26"}
       - id: plan
         run: |
-          jobs=$(scripts/stages -jobs full)
+          jobs=$(scripts/stages -jobs nightly)
           echo "jobs=$jobs" >>"$GITHUB_OUTPUT"
 
-  full:
-    name: full, ${{ matrix.stages }}
+  nightly:
+    name: nightly, ${{ matrix.stages }}
     needs: plan
     strategy:
       fail-fast: false
@@ -87,6 +87,6 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with: {go-version: "1.26"}
-      - run: go test -skip _Long ./... ./cmd/interlock/... ./test/sim ./internal/harness/torture
+      - run: go test ./... ./cmd/interlock/... ./test/sim ./internal/harness/torture
       - if: runner.os == 'macOS'
         run: make demo quick # the scripts, on bash 3.2 and BSD's tools

@@ -21,7 +21,10 @@ const module = "github.com/interlock-go/lock"
 // libraries are the folders of the modules that users import.
 var libraries = []string{".", "mysql", "kubernetes", "s3", "mongodb", "lockotel", "zookeeper/kerberos", "storetest"}
 
-var onlyLast = flag.Bool("last", false, "check only the last release")
+var (
+	onlyLast  = flag.Bool("last", false, "check only the last release")
+	onlyThese = flag.String("only", "", "check only these `releases`, such as 8b57598,51a609d")
+)
 
 func TestMain(m *testing.M) {
 	testserver.IsolateAWS()
@@ -70,6 +73,14 @@ func releases(t *testing.T) []version {
 	}
 	if *onlyLast {
 		return all[len(all)-1:]
+	}
+	if *onlyThese == "" {
+		return all
+	}
+	names := strings.Split(*onlyThese, ",")
+	all = slices.DeleteFunc(all, func(v version) bool { return !slices.Contains(names, v.name) })
+	if len(all) != len(names) {
+		t.Fatalf("-only=%s: name each release by the first seven digits of its line in releases.txt", *onlyThese)
 	}
 	return all
 }

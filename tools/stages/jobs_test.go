@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-func TestPrintJobs_FullRun_HasEachStageOnce(t *testing.T) {
-	full, err := choose(plan, []string{"full"}, "")
+func TestPrintJobs_NightlyRun_HasEachStageOnce(t *testing.T) {
+	nightly, err := choose(plan, []string{"nightly"}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if err := printJobs(&out, full); err != nil {
+	if err := printJobs(&out, nightly); err != nil {
 		t.Fatal(err)
 	}
 	var jobs []string
@@ -22,7 +22,7 @@ func TestPrintJobs_FullRun_HasEachStageOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(jobs) != len(jobStarts)+1 {
-		t.Errorf("got the jobs %q: each of %q must be a stage of the full run", jobs, jobStarts)
+		t.Errorf("got the jobs %q: each of %q must be a stage of the nightly run", jobs, jobStarts)
 	}
 	var ran []stage
 	for _, job := range jobs {
@@ -32,7 +32,7 @@ func TestPrintJobs_FullRun_HasEachStageOnce(t *testing.T) {
 		}
 		ran = append(ran, stages...)
 	}
-	if got, want := stageNames(ran), stageNames(full); !slices.Equal(got, want) {
+	if got, want := stageNames(ran), stageNames(nightly); !slices.Equal(got, want) {
 		t.Errorf("the jobs run %q, want %q", got, want)
 	}
 }

@@ -1,15 +1,18 @@
 package main
 
-// The tiers. The gate is "make test", the stages of "gate", and the linter.
+// The tiers. The gate is "make test", the stages of "gate", and the linter. "full" has the gate, and
+// each kind of stage that has found a fault. "nightly" runs every test.
 var (
-	testTier = []string{"test", "full"}
-	gateTier = []string{"gate", "full"}
-	gateOnly = []string{"gate"} // a stage of the full run has the whole of it
-	noTier   []string           // it runs only by name
+	testTier   = []string{"test", "full", "nightly"}
+	gateTier   = []string{"gate", "full", "nightly"}
+	gateSample = []string{"gate", "full"} // a nightly stage has the whole of it
+	fullSample = []string{"full"}         // likewise
+	noTier     []string                   // it runs only by name
 )
 
-// fullTier adds the make targets that run a stage too.
-func fullTier(targets ...string) []string { return append([]string{"full"}, targets...) }
+// fullTier and nightlyTier add the make targets that run a stage too.
+func fullTier(targets ...string) []string    { return append(nightlyTier(targets...), "full") }
+func nightlyTier(targets ...string) []string { return append(targets, "nightly") }
 
 // Folders.
 const (
@@ -64,6 +67,7 @@ const (
 	periods   = "^TestOncePer_"
 	// These set-ups of the operations matrix have stages of their own.
 	tableSetups = "table"
+	otherSetups = "^file$|^mysql$"
 	extraSetups = "^kubernetes|^s3|^mongodb"
 	// conditionCells run under conditions, on any set-up.
 	conditionCells = "Matrix//@"
@@ -83,10 +87,10 @@ func suite(name, run, skip string) step {
 
 // jobStarts divide the plan into the nightly run's parallel jobs, of about an hour each on two cores.
 // A job ends where the next begins, so a new stage always belongs to one.
-var jobStarts = []string{"long-stores", "extra", "moves", "operations-tables", "record", "compat"}
+var jobStarts = []string{"long-stores", "extra", "moves", "operations-others", "record", "compat"}
 
 var plan = []stage{
-	{"quick", fullTier(), []step{{in: "...", except: notQuick, ifEdited: largeImports + slowForQuick, skip: suffixed, mode: short}}},
+	{"quick", nightlyTier(), []step{{in: "...", except: notQuick, ifEdited: largeImports + slowForQuick, skip: suffixed, mode: short}}},
 	{"quick-library", testTier, []step{{in: "...", except: notQuick + largeImports, skip: suffixed, mode: short}}},
 	{"main-stores", testTier, []step{
 		{in: mainStores, run: "^TestConformance$", mode: quickBuild},
@@ -95,7 +99,7 @@ var plan = []stage{
 
 	{"conformance", fullTier(), []step{{in: mainStores, run: "^TestConformance$"}}}, // again, with the race detector and a recent etcd
 	{"stores", gateTier, []step{{in: mainStores, skip: suffixed + "|^TestConformance$"}}},
-	{"token-checks", gateOnly, []step{{in: "redis redlock", run: "^TestConformance(Counter|WithTokens)" + long, subtests: fencingChecks}}},
+	{"token-checks", gateSample, []step{{in: "redis redlock", run: "^TestConformance(Counter|WithTokens)" + long, subtests: fencingChecks}}},
 	{"command", gateTier, []step{{in: wholeCommand, skip: suffixed + "|" + commandTools}}},
 	{"fences", gateTier, []step{{in: fences, skip: suffixed}}},
 	{"library", gateTier, []step{
@@ -103,33 +107,37 @@ var plan = []stage{
 	}},
 	{"identity", gateTier, []step{{in: "test/identity", skip: long}}}, // alone: it starts dozens of servers
 	{"simulators", gateTier, []step{{in: simulators, skip: long, mode: noRace}}},
-	{"operations-sample", gateOnly, []step{
+	{"operations-sample", gateSample, []step{
 		{script: command("scripts/operations", "-skip=Mutants", "-sample")},
 	}},
-	{"acceptance-sample", gateOnly, []step{
+	{"acceptance-sample", gateSample, []step{
 		{script: command("scripts/acceptance", "-run=^Test(Scenarios|Subcommands|Tickets)$/^(redis|postgres)($|-)|^TestEvery|^TestMove_Rolling/short")},
 	}},
-	{"layers", gateOnly, []step{{in: "internal/harness/testserver", run: "^Test(ImportDirection|Transports_.*)$", mode: noRace}}},
-	{"last-release", gateOnly, []step{
+	{"layers", gateSample, []step{{in: "internal/harness/testserver", run: "^Test(ImportDirection|Transports_.*)$", mode: noRace}}},
+	{"last-release", gateSample, []step{
 		{script: command("scripts/compat", "-run=^Test(API|GoDoc|NestedModules|MixedVersions|OldestVersions_Documented|Command_.*)$", "-skip=./^planted$", "-last", "-sample"), extra: true},
 	}},
 
 	{"other-stores", fullTier(), []step{{in: sqlStores + programs, except: wholeCommand, skip: suffixed}}},
 	{"command-tools", fullTier(), []step{{in: wholeCommand, run: commandTools, skip: suffixed}}},
-	{"demo-and-compare", fullTier(), []step{{script: command("scripts/demo")}, {script: command("scripts/compare", "--rounds=1")}}},
-	{"faults-example", fullTier(), []step{{in: "examples/faults"}}},
-	{"nats-example", fullTier(), []step{
+	{"demo-and-compare", nightlyTier(), []step{{script: command("scripts/demo")}, {script: command("scripts/compare", "--rounds=1")}}},
+	{"faults-example", nightlyTier(), []step{{in: "examples/faults"}}},
+	{"nats-example", nightlyTier(), []step{
 		{script: command("env", "GOWORK=off", "go", "build", "-C=tools/natsserver", "-o=../../bin/nats-server", "github.com/nats-io/nats-server/v2")},
 		{in: "examples/natsstore", env: []string{"NATS_SERVER=../../bin/nats-server"}},
 	}},
-	{"long-stores", fullTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
-	{"long-others", fullTier("long"), []step{
+	{"plain-go-test", nightlyTier(), []step{ // as a contributor types it, without servers and with them
+		{script: command("env", "INTERLOCK_SERVERS=env", "go", "test", "-count=1", "./...")},
+		{script: command("bash", "-ec", "scripts/servers >/dev/null; go test -count=1 ./...")},
+	}},
+	{"long-stores", nightlyTier("long"), []step{{in: mainStores + sqlStores, run: long}}},
+	{"long-others", nightlyTier("long"), []step{
 		{in: "...", except: suites + mainStores + sqlStores + simulators, run: long},
 		{in: simulators, run: long, mode: noRace},
 		{in: "test/soak", skip: "^TestStorm_Long$|" + stall},
 	}},
-	{"stall", fullTier(), []step{{in: "test/soak", run: stall, mode: noRace}}},
-	{"long-checks", fullTier(), []step{
+	{"stall", nightlyTier(), []step{{in: "test/soak", run: stall, mode: noRace}}},
+	{"long-checks", nightlyTier(), []step{
 		{in: "...", except: "conformance memory file examples/natsstore", run: "^TestConformance", subtests: longChecks, env: longLoops, extra: true},
 		{in: "memory redis " + builtCommand, run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
 	}},
@@ -143,34 +151,38 @@ var plan = []stage{
 		{in: "test/sim", run: "Simulator$|^TestWorlds$", env: []string{"INTERLOCK_SIM=20s"}, mode: noRace},
 		{in: "test/sim", skip: long + "|FindsPlantedFlaws", env: []string{"INTERLOCK_SIM=10s"}},
 	}},
-	{"model", fullTier(), []step{{script: command("scripts/model")}}},
-	{"fuzz", fullTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
-	{"acceptance", fullTier(), []step{suite("acceptance", "", scenarios+"|"+periods+"|"+subcommands+"|"+moves+"|"+spread+"|"+spreadUptime)}},
-	{"scenarios", fullTier(), []step{suite("acceptance", scenarios, "")}},
-	{"periods", fullTier(), []step{suite("acceptance", periods, "")}},
-	{"moves", fullTier(), []step{suite("acceptance", moves, "")}},
-	{"spread", fullTier(), []step{suite("acceptance", spread, "")}},
+	{"model", nightlyTier(), []step{{script: command("scripts/model")}}},
+	{"fuzz", nightlyTier(), []step{{in: "...", run: "^Fuzz", mode: fuzz}}},
+	{"acceptance", nightlyTier(), []step{suite("acceptance", "", scenarios+"|"+periods+"|"+subcommands+"|"+moves+"|"+spread+"|"+spreadUptime)}},
+	{"scenarios", nightlyTier(), []step{suite("acceptance", scenarios, "")}},
+	{"periods", nightlyTier(), []step{suite("acceptance", periods, "")}},
+	{"moves", nightlyTier(), []step{suite("acceptance", moves, "")}},
+	{"spread", nightlyTier(), []step{suite("acceptance", spread, "")}},
 	{"spread-uptime", noTier, []step{
 		{script: command("scripts/acceptance", "-race=false", "-timeout=45m", "-run="+spreadUptime, "-uptime"), in: "test/acceptance", run: spreadUptime},
 	}},
-	{"subcommands", fullTier(), []step{suite("acceptance", subcommands, "")}},
-	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+extraSetups)+"|"+conditionCells)}},
-	{"operations-tables", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups), "-skip="+conditionCells)}}},
-	{"operations-extra", fullTier(), []step{{script: command("scripts/operations", "-run="+cells(extraSetups), "-skip="+conditionCells)}}},
-	{"operations-conditions", fullTier(), []step{{script: command("scripts/operations", "-run="+conditionCells)}}},
+	{"subcommands", nightlyTier(), []step{suite("acceptance", subcommands, "")}},
+	{"operations", fullTier(), []step{suite("operations", "", cells(tableSetups+"|"+otherSetups+"|"+extraSetups)+"|"+conditionCells)}},
+	{"operations-others", nightlyTier(), []step{{script: command("scripts/operations", "-run="+cells(tableSetups+"|"+otherSetups), "-skip="+conditionCells)}}},
+	{"operations-extra", nightlyTier(), []step{{script: command("scripts/operations", "-run="+cells(extraSetups), "-skip="+conditionCells)}}},
+	{"operations-conditions", nightlyTier(), []step{{script: command("scripts/operations", "-run="+conditionCells)}}},
 	{"soak", fullTier(), []step{{
 		script: command("scripts/soak", "file+redis+redlock+redlock-fenced", "etcd+zookeeper+postgres+mysql", "pgbouncer+etcd-cluster+zookeeper-cluster",
 			"postgres-table+mariadb-table+sqlite-table", "kubernetes+mysql-table", "s3+mongodb", "s3-minio+mongodb-standalone"),
 		env: []string{"FOR=1m"}, in: "test/soak", run: "^TestStorm_Long$",
 	}}},
-	{"record", fullTier(), []step{{in: "test/benchmarks/record"}}},
-	{"benchmarks", fullTier(), []step{ // each once: it must work
+	{"record", nightlyTier(), []step{{in: "test/benchmarks/record"}}},
+	{"benchmarks", nightlyTier(), []step{ // each once: it must work
 		{in: "test/benchmarks"},
 		{script: command("scripts/bench", "-race", "-vet=off", "-short", "-benchtime=1x"), in: "...", run: "^Benchmark", benchmarks: true, extra: true},
 	}},
-	{"containers", fullTier(), []step{{script: command("scripts/container-stage")}}},
+	{"containers", nightlyTier(), []step{{script: command("scripts/container-stage")}}},
 	{"oldest", fullTier(), []step{{script: command("scripts/oldest"), in: "postgres mysql", run: "^TestConformance_Table$", tag: "oldest"}}},
-	{"cross-build", fullTier(), []step{{script: command("scripts/cross-build")}}},
+	{"cross-build", nightlyTier(), []step{{script: command("scripts/cross-build")}}},
 	{"lint", fullTier(), []step{{script: command("scripts/lint")}}},
-	{"compat", fullTier(), []step{{script: command("scripts/compat"), in: "test/compat", tag: "compat", extra: true}}},
+	{"releases", fullSample, []step{ // last-release has the last one
+		{script: command("scripts/compat", "-run=^Test(API|Examples)$")},
+		{script: command("scripts/compat", "-run=^TestMixedVersions$", "-skip=./^planted$", "-only=8b57598,51a609d")},
+	}},
+	{"compat", nightlyTier(), []step{{script: command("scripts/compat"), in: "test/compat", tag: "compat", extra: true}}},
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -10,19 +11,19 @@ import (
 	"testing/fstest"
 )
 
-// notInFull are written as tests, but only make figures for the manual.
-var notInFull = []string{
+// notInNightly are written as tests, but only make figures for the manual.
+var notInNightly = []string{
 	"examples/metrics TestPicture",
 	"test/acceptance TestSpreadUptime", // the stage spread-uptime runs it; the simulator asserts the same bound
 }
 
-// notRun returns the tests that no stage of the full run runs whole. A step with -short does not
+// notRun returns the tests that no nightly stage runs whole. A step with -short does not
 // count, since it lets tests skip. A fuzz target needs a step with the fuzzer too.
 func notRun(stages []stage, tests []test) (names []string) {
 	run, fuzzed := make(map[test]bool), make(map[test]bool)
 	for _, stage := range stages {
 		for _, s := range stage.steps {
-			if !stage.isIn("full") || s.mode == short || s.subtests != "" {
+			if !stage.isIn("nightly") || s.mode == short || s.subtests != "" {
 				continue
 			}
 			for _, t := range s.selects(tests, "linux") {
@@ -43,14 +44,42 @@ func TestPlan_RunsEveryTest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := notRun(plan, tests); !slices.Equal(got, notInFull) {
-		t.Errorf("no stage of plan.go runs %q, want only %q", got, notInFull)
+	if got := notRun(plan, tests); !slices.Equal(got, notInNightly) {
+		t.Errorf("no stage of plan.go runs %q, want only %q", got, notInNightly)
 	}
 	for _, stage := range plan {
 		for i, s := range stage.steps {
 			if s.in != "" && len(s.selects(tests, "linux")) == 0 {
 				t.Errorf("step %d of %s selects no test", i+1, stage.name)
 			}
+		}
+	}
+}
+
+func TestPlan_Full_HasTheGateAndWhatHasFoundFaults(t *testing.T) {
+	want, err := choose(plan, strings.Fields("test gate lint new-seeds soak operations extra oldest releases"), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range want {
+		if !s.isIn("full") {
+			t.Errorf("make full does not run %s", s.name)
+		}
+	}
+}
+
+func TestLongTests_AreLeftOutOfAPlainGoTest(t *testing.T) {
+	tests, err := findTests(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range packagesOf((&step{in: "...", except: suites, run: long}).selects(tests, "linux")) {
+		skipsThem := func(file string) bool {
+			source, err := os.ReadFile(file)
+			return err == nil && strings.Contains(string(source), "expect.LongTestsByName()")
+		}
+		if files, _ := filepath.Glob(filepath.Join("../..", dir, "*_test.go")); !slices.ContainsFunc(files, skipsThem) {
+			t.Errorf("%s has a _Long test, so its TestMain must call expect.LongTestsByName", dir)
 		}
 	}
 }
@@ -119,7 +148,7 @@ func TestNotRun_FindsPlantedTests(t *testing.T) {
 	got := notRun([]stage{
 		{"whole", fullTier(), []step{{in: "a/...", skip: long}}},
 		{"parts", fullTier(), []step{{in: "...", mode: short}, {in: "...", subtests: "one"}}},
-		{"sample", gateOnly, []step{{in: "..."}}},
+		{"sample", gateSample, []step{{in: "..."}}},
 	}, tests)
 	want := []string{"a TestSlow_Long", "a FuzzIt", "a BenchmarkIt", "a TestTagged", "a TestOtherSystem", "ab Example"}
 	if !slices.Equal(got, want) {
