@@ -10,7 +10,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -51,7 +50,7 @@ func kerberosURL(t *testing.T) string {
 }
 
 // TestInstall releases a clone of HEAD, whose pins may be stale, and installs it in each way: at
-// the tag, and from main after a later change.
+// the tag, and from main after a later change. It then releases that change.
 func TestInstall(t *testing.T) {
 	urls := map[string]string{"redis": deploy(t, "redis").URL, "mysql": deploy(t, "mysql").URL, "file": "file://" + t.TempDir()}
 	urls["zookeeper/kerberos"] = kerberosURL(t)
@@ -73,11 +72,6 @@ func TestInstall(t *testing.T) {
 		if out := run(t, dir, program, "--version"); !strings.HasPrefix(out, "interlock version "+version) {
 			t.Errorf("--version printed %q, want %s", out, version)
 		}
-	}
-	install := func(t *testing.T, query, version string) {
-		bin := t.TempDir()
-		must(t, published(t, repo, bin, "env", "GOBIN="+bin, "go", "install", module+"/cmd/interlock@"+query))
-		runCommand(t, bin, version)
 	}
 	runArchive := func(t *testing.T, dist, version string) {
 		run(t, dist, "sha256sum", "--check", "SHA256SUMS")
@@ -114,19 +108,30 @@ func TestInstall(t *testing.T) {
 			must(t, checkRequires(t, dir, newVersion))
 		})
 	}
-	t.Run("go install at the tag", func(t *testing.T) { install(t, newVersion, newVersion+",") })
+	t.Run("README of the release", func(t *testing.T) {
+		bin, example := followREADME(t, repo, read(t, filepath.Join(repo, "README.md")))
+		runCommand(t, bin, newVersion+",")
+		must(t, checkRequires(t, example, newVersion))
+	})
 	t.Run("archive of the release", func(t *testing.T) { runArchive(t, filepath.Join(repo, "dist"), newVersion) })
 	t.Run("main after a change", func(t *testing.T) {
 		commitFile(t, repo, "redis/planted.go", "package redis\n")
 		caught(t, checkPins(t, repo), newVersion+", which lacks changes to redis/planted.go")
-		run(t, repo, "scripts/pin")
+		pinOnce(t, repo)
 		for _, lib := range libraries[1:] {
 			must(t, checkRequires(t, filepath.Join(repo, lib), afterNewVersion))
 		}
 		dir := emptyModule(t)
 		must(t, published(t, repo, dir, "go", "get", module+"/mysql@main"))
 		must(t, checkRequires(t, dir, afterNewVersion))
-		install(t, "main", afterNewVersion)
+		bin := t.TempDir()
+		must(t, published(t, repo, bin, "env", "GOBIN="+bin, "go", "install", module+"/cmd/interlock@main"))
+		runCommand(t, bin, afterNewVersion)
+	})
+	t.Run("next release", func(t *testing.T) {
+		commitFile(t, repo, "CHANGELOG.md", changes)
+		commitFile(t, repo, "scripts/archives", "#!/bin/sh\nmkdir dist\n") // the first release has tested it
+		release(t, repo, nextVersion)
 	})
 	t.Run("module cache", func(t *testing.T) {
 		downloads := os.DirFS(filepath.Join(run(t, repo, "go", "env", "GOMODCACHE"), "cache/download"))
@@ -179,7 +184,7 @@ func buildLikeArchives(t *testing.T) {
 // version that begins with version.
 func checkRequires(t *testing.T, dir, version string) error {
 	gomod := read(t, filepath.Join(dir, "go.mod"))
-	pins := regexp.MustCompile(regexp.QuoteMeta(module)+`\S* (v\S+)`).FindAllStringSubmatch(gomod, -1)
+	pins := pinPattern.FindAllStringSubmatch(gomod, -1)
 	if len(pins) == 0 {
 		return fmt.Errorf("%s requires no module of Interlock", dir)
 	}

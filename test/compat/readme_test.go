@@ -9,28 +9,37 @@ import (
 	"testing"
 )
 
-// TestREADME runs the README's steps for a clone as printed, and then its program: as printed, and
-// on Redis as its comments say.
 func TestREADME(t *testing.T) {
-	readme := read(t, "../../README.md")
+	repo := filepath.Join(t.TempDir(), "my clone")
+	run(t, "../..", "git", "clone", "--quiet", ".", repo)
+	buildLikeArchives(t)
+	followREADME(t, repo, read(t, "../../README.md"))
+}
+
+// followREADME runs the steps to install as printed, and then the README's program: as printed, and
+// on Redis as its comments say. It returns the folders of the command and of the program.
+//
+// Before the first release the steps begin in the clone repo. After it they begin in an empty
+// folder, and get the modules from repo as if it were published.
+func followREADME(t *testing.T, repo, readme string) (bin, example string) {
 	steps := regexp.MustCompile("(?s)## Install\n.*?```sh\n(.*?)```.*? run `(.*?)`").FindStringSubmatch(readme)
 	if steps == nil {
 		t.Fatal("the README has no steps under Install")
 	}
-	dir := t.TempDir()
-	clone := filepath.Join(dir, "my clone")
-	run(t, "../..", "git", "clone", "--quiet", ".", clone)
-	buildLikeArchives(t)
-	t.Setenv("GOBIN", dir)
+	bin = t.TempDir()
+	t.Setenv("GOBIN", bin)
 	// Any lookup of our modules would need git, and so fail without a connection.
-	t.Setenv("GONOPROXY", module)
-	t.Setenv("GOVCS", "*:off")
-
-	run(t, clone, "env", "GOWORK=", "sh", "-ec", steps[1])
-	run(t, dir, filepath.Join(dir, "interlock"), "run", "--url", "file://"+t.TempDir(), "job", "--", "true")
-	for _, program := range []string{readmeProgram(t), readmeProgramOnRedis(t)} {
-		checkProgram(t, filepath.Join(dir, "example"), program, "sh", "-ec", "exec 2>&1\n"+steps[2])
+	start, shell := repo, []string{"env", "GOWORK=", "GONOPROXY=" + module, "GOVCS=*:off", "sh", "-ec"}
+	if strings.Contains(steps[1], "go get ") {
+		start, shell = t.TempDir(), []string{filepath.Join(repo, "scripts/local-origin"), "sh", "-ec"}
 	}
+
+	example = run(t, start, append(shell, steps[1]+"pwd")...)
+	run(t, bin, filepath.Join(bin, "interlock"), "run", "--url", "file://"+t.TempDir(), "job", "--", "true")
+	for _, program := range []string{readmeProgram(t), readmeProgramOnRedis(t)} {
+		checkProgram(t, example, program, append(shell, "exec 2>&1\n"+steps[2])...)
+	}
+	return bin, example
 }
 
 // TestREADME_PublishedModule installs the library as docs/start.md says.
