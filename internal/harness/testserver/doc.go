@@ -29,8 +29,31 @@
 //   - INTERLOCK_REDIS_IMAGE, INTERLOCK_ETCD_IMAGE, INTERLOCK_ZOOKEEPER_IMAGE and
 //     INTERLOCK_POSTGRES_IMAGE replace the default images. Only storetest pulls an image.
 //
+// The programs are in these packages of Debian:
+//
+//   - Redis: redis-server, and faketime for tests in which the server's clock jumps, which
+//     run only on Linux.
+//   - etcd: etcd-server, which is version 3.4. scripts/servers builds a recent one into bin/etcd.
+//   - Postgres: postgresql, pgbouncer and pgpool2. Root starts it as the package's user.
+//   - MariaDB: mariadb-server.
+//   - ZooKeeper: zookeeper. Elsewhere it needs java on PATH, and its jars.
+//   - Kerberos: krb5-kdc and krb5-admin-server.
+//
+// "make extra" installs the others from conda-forge. After eval "$(scripts/extra-servers)",
+// make acceptance, make compat and make bench include Kubernetes, S3 and MongoDB too.
+//
 // Every server listens on 127.0.0.1 only and dies with the test's process, also
-// if that is killed (on Linux; elsewhere a killed test leaves its servers).
+// if that is killed (on Linux; elsewhere a killed test leaves its servers). A killed test
+// also leaves its containers: docker ps --filter label=org.testcontainers=true lists them.
+//
+// Tests dial only loopback addresses. By default the AWS SDK dials Amazon and the instance
+// metadata address, so a test that opens an s3:// URL gives it a key and a loopback endpoint.
+// Parsing a mongodb+srv:// URL asks DNS, so it needs the test's own nameserver. A Kerberos
+// login needs the test's own krb5.conf.
+//
+// Beyond "make test", some tests listen on further loopback addresses. On macOS, add those first:
+//
+//	for n in 2 3 4 5 6 7 8 9; do sudo ifconfig lo0 alias 127.0.0.$n; done
 //
 // Only tests and storetest, its public API, may import this package. Users of the library
 // download what it imports, so it imports no client but go-redis, and leaves
