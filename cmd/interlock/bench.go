@@ -33,6 +33,9 @@ It measures free locks and one busy lock, with and without fencing tokens, and t
 recovery after a holder is killed. Compare ratios, not absolute times, and only between
 stores whose guarantees you accept.
 
+With fencing=counter, every lock on Redis and Redlock gets a token. So the figures
+without tokens come from the same URL without that parameter.
+
 To keep the run short, its locks have the TTL of --ttl, not that of the URL, and no grace.
 The report shows both TTLs, and says whether recovery grows with the TTL.
 
@@ -119,10 +122,7 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 	if asJSON {
 		err = shown.WriteJSON(out)
 	} else {
-		err = r.Write(out)
-		for _, note := range shown.SameURL() {
-			fmt.Fprintln(out, note)
-		}
+		err = shown.WriteText(out)
 	}
 	if page != nil {
 		err = errors.Join(err, page.Truncate(0), shown.WritePage(page))
@@ -135,7 +135,7 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 	return err
 }
 
-// measure opens two Lockers on each store, and returns the results in the order of targets.
+// measure opens a Locker and its peer on each store, and returns the results in the order of targets.
 func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*evaluate.Report, []benchreport.Entry, error) {
 	all, closeAll, err := openTargets(ctx, targets)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/benchtable"
 )
 
 // benchTarget is a store to measure.
@@ -114,8 +115,29 @@ func (s *benchStore) open(ctx context.Context) (err error) {
 	if s.locker, err = openStore(ctx, s.url); err != nil {
 		return err
 	}
-	s.peer, err = openStore(ctx, s.url, noWarnings)
-	return err
+	if s.peer, err = openStore(ctx, s.url, noWarnings); err != nil {
+		return err
+	}
+	if benchtable.AlwaysPaysForTokens(s.locker.Guarantees()) {
+		return ofPlainLocker(s.addPlainLockers(ctx))
+	}
+	return nil
+}
+
+// addPlainLockers makes each Locker a counterLocker. It changes s.url to that of the locks without
+// tokens, since the holder that is killed must have one of them.
+func (s *benchStore) addPlainLockers(ctx context.Context) (err error) {
+	if s.url, err = withoutParams(s.url, "fencing", "token_base"); err != nil { // token_base needs tokens
+		return err
+	}
+	for _, l := range []*lock.Locker{&s.locker, &s.peer} {
+		plain, err := openStore(ctx, s.url, noWarnings)
+		if err != nil {
+			return err
+		}
+		*l = &counterLocker{Locker: *l, plain: plain}
+	}
+	return nil
 }
 
 // backend returns the name of the store, or its URL's scheme if it did not open.

@@ -62,7 +62,11 @@ func (c comparison) notes() (notes []string) {
 	add(func(g guarantees) bool { return g.Fencing == driver.FencingVolatile },
 		`Volatile tokens can go backwards after a failover or a restart that loses data. A config entry for correctness opts in to that risk with "fencing: volatile".`)
 	add(hasTokensOff, "Redis and Redlock issue volatile tokens if the URL has the parameter fencing=counter.")
-	add(AlwaysPaysForTokens, "With fencing=counter, every lock on Redis and Redlock gets a token. To measure them without tokens, leave that parameter out.")
+	plainFigures := "Their figures without tokens come from a second Locker without that parameter."
+	if slices.ContainsFunc(c.stores, c.paidForTokens) {
+		plainFigures = "To measure them without tokens, leave that parameter out."
+	}
+	add(AlwaysPaysForTokens, "With fencing=counter, every lock on Redis and Redlock gets a token. "+plainFigures)
 	add(lacksCluster, `A store that survives a fault "with 3 servers" did not have three usable ones here. Replication makes it slower.`)
 	if slices.ContainsFunc(c.stores, func(x *result) bool { return x.EndsWithConnection }) {
 		notes = append(notes, "A lock that ends with its connection is free soon after its process crashes, but a healthy holder loses it "+

@@ -57,10 +57,15 @@ func (c comparison) speed(callers int) []Section {
 	}
 }
 
+// paidForTokens reports whether the figures of x without tokens include the cost of tokens.
+func (c comparison) paidForTokens(x *result) bool {
+	return AlwaysPaysForTokens(x.Guarantees) && !slices.Contains(c.withPlainLocker, x.Name)
+}
+
 // withoutTokens is figure for a row above one with tokens. It leaves out the figures that paid for
 // tokens. Such a store might be the best without them, so no other is then marked as that.
 func (c comparison) withoutTokens(label string, u unit, r ranking, of func(*result) float64) Row {
-	paid := func(x *result) bool { return AlwaysPaysForTokens(x.Guarantees) && of(x) != 0 }
+	paid := func(x *result) bool { return c.paidForTokens(x) && of(x) != 0 }
 	row := c.figure(label, u, r, func(x *result) float64 {
 		if paid(x) {
 			return 0
@@ -83,7 +88,7 @@ func (c comparison) withoutTokens(label string, u unit, r ranking, of func(*resu
 func (c comparison) longestWait() Row {
 	row := c.figure("Longest wait", duration, unranked, func(x *result) float64 { return float64(x.LongestOne) })
 	for i, x := range c.stores {
-		if AlwaysPaysForTokens(x.Guarantees) && x.LongestOne > 0 {
+		if c.paidForTokens(x) && x.LongestOne > 0 {
 			row.Cells[i].Text += " (tokens)"
 		}
 	}

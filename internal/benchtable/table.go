@@ -64,11 +64,14 @@ type Cell struct {
 type comparison struct {
 	stores []*result
 	ties   map[tie]bool
+
+	withPlainLocker []string // see New
 }
 
 // New returns the table of an evaluate.Report. callers is the number of concurrent callers.
-func New[R ~result, T ~tie](results []R, ties []T, callers int) Table {
-	c := comparison{ties: map[tie]bool{}}
+// withPlainLocker names the stores whose figures without tokens come from a Locker without fencing=counter.
+func New[R ~result, T ~tie](results []R, ties []T, callers int, withPlainLocker ...string) Table {
+	c := comparison{ties: map[tie]bool{}, withPlainLocker: withPlainLocker}
 	var t Table
 	for _, r := range results {
 		store := result(r)

@@ -40,7 +40,7 @@ func (r *Report) WritePage(w io.Writer) error {
 		Stores                 []store
 		Latency, Rates, Deaths template.HTML
 	}{Made: fmt.Sprintf("%s · %s · %d rounds of %v · %d callers", time.Now().Format("2 January 2006"),
-		r.Host, r.Rounds, r.For, r.Callers), Table: r.table, SameURL: r.SameURL()}
+		r.Host, r.Rounds, r.For, r.Callers), Table: r.table, SameURL: r.sameURL()}
 	for i, x := range r.Stores {
 		s := store{Result: x, Color: i % len(colors)}
 		if len(x.Turns) > 0 {
@@ -71,10 +71,7 @@ func (r *Report) WritePage(w io.Writer) error {
 // withTokenRows returns the rows for each store's latency without fencing tokens, and with them.
 func withTokenRows(stores []*Result) (rows []*Result) {
 	for _, x := range stores {
-		if !x.AlwaysPaysForTokens {
-			rows = append(rows, x)
-		}
-		rows = append(rows, &Result{Name: x.Name + benchtable.TokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
+		rows = append(rows, x, &Result{Name: x.Name + benchtable.TokenSuffix, P50: x.TokenP50, P99: x.TokenP99})
 	}
 	return rows
 }

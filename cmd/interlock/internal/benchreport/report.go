@@ -1,4 +1,4 @@
-// Package benchreport shows the results of interlock bench as JSON and as a web page.
+// Package benchreport shows the results of interlock bench as text, as JSON and as a web page.
 //
 //   - Scripts read the JSON, so its keys stay. Times are in seconds.
 //   - The page is one file. It has no scripts, and loads nothing.
@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -18,7 +19,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
-// Report is an [evaluate.Report] as --json and --html show it.
+// Report is an [evaluate.Report] as interlock bench shows it.
 type Report struct {
 	Host    string         `json:"host"`
 	Rounds  int            `json:"rounds"`
@@ -28,6 +29,7 @@ type Report struct {
 	Ties    []evaluate.Tie `json:"within_spread"`
 
 	table   benchtable.Table
+	footer  string // the text below the table
 	entries []Entry
 }
 
@@ -76,15 +78,20 @@ type Result struct {
 	Slots   bool `json:"slots"`
 	Records bool `json:"records"`
 	Tickets bool `json:"tickets"`
-
-	AlwaysPaysForTokens bool `json:"-"`
 }
 
 // New converts r, and keeps the order of its stores. entries are needed only if some have equal URLs.
+// On Redis and Redlock, the figures without tokens must come from a Locker without fencing=counter.
 func New(r *evaluate.Report, entries ...Entry) *Report {
 	type seconds = torture.Seconds
 	b := &Report{Host: r.Host, Rounds: r.Options.Rounds, For: r.Options.For, Callers: r.Options.Callers, entries: entries}
-	b.table = benchtable.New(r.Results, r.Ties, r.Options.Callers)
+	var names []string
+	for _, x := range r.Results {
+		names = append(names, x.Name)
+	}
+	b.table = benchtable.New(r.Results, r.Ties, r.Options.Callers, names...)
+	// r.String has a table that hides those figures, since it does not know where they come from.
+	b.footer = strings.TrimPrefix(r.String(), benchtable.New(r.Results, r.Ties, r.Options.Callers).Text())
 	b.Ties = append([]evaluate.Tie{}, r.Ties...) // a list in JSON, never null
 	for _, x := range r.Results {
 		g := x.Guarantees
@@ -99,7 +106,6 @@ func New(r *evaluate.Report, entries ...Entry) *Report {
 			ConfiguredTTL: seconds(x.ConfiguredTTL), MinTTL: seconds(g.MinTTL), MaxTTL: seconds(g.MaxTTL),
 			EndsWithConnection: x.EndsWithConnection, RecoveryGrowsWithTTL: x.RecoveryGrowsWithTTL,
 			Extend: g.Extend, Shared: g.Shared, Slots: g.Slots, Records: g.Records, Tickets: g.Detach,
-			AlwaysPaysForTokens: benchtable.AlwaysPaysForTokens(g),
 		}
 		if x.Failed != nil {
 			s.Err = x.Failed.Error()
@@ -109,8 +115,19 @@ func New(r *evaluate.Report, entries ...Entry) *Report {
 	return b
 }
 
-// SameURL returns a sentence for each entry that has no column of its own.
-func (r *Report) SameURL() (notes []string) {
+// WriteText writes r for a terminal.
+func (r *Report) WriteText(w io.Writer) error {
+	var b strings.Builder
+	b.WriteString(r.table.Text() + r.footer)
+	for _, note := range r.sameURL() {
+		fmt.Fprintln(&b, note)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// sameURL returns a sentence for each entry that has no column of its own.
+func (r *Report) sameURL() (notes []string) {
 	for _, e := range r.entries {
 		if e.SameURLAs != "" {
 			notes = append(notes, fmt.Sprintf("%s has the same URL as %s, and shares its column.", e.Name, e.SameURLAs))

@@ -66,7 +66,7 @@ func TestWritePage_SeveralStores_AreColumnsWithMarksForNoise(t *testing.T) {
 	}
 }
 
-func TestReport_TokensOnEveryLock_OnlyJSONHasThePlainFigure(t *testing.T) {
+func TestReport_StoreWithCounter_EachFormatHasBothFigures(t *testing.T) {
 	r := New(&evaluate.Report{
 		Results: []evaluate.Result{{
 			Name: "a", Guarantees: lock.Guarantees{Backend: "redlock", Fencing: lock.FencingVolatile},
@@ -77,9 +77,12 @@ func TestReport_TokensOnEveryLock_OnlyJSONHasThePlainFigure(t *testing.T) {
 	var out strings.Builder
 	expect.OK(t, r.WritePage(&out))
 	expect.OK(t, r.WriteJSON(&out))
-	for part, want := range map[string]int{"123ms": 0, "124ms": 2, "a+token</span>": 1, `"p50_seconds":0.123000`: 1} {
+	expect.OK(t, r.WriteText(&out))
+	for part, want := range map[string]int{
+		"123ms": 3, "124ms": 3, "a+token</span>": 0, `"p50_seconds":0.123000`: 1, "GUARANTEES": 1, "Measured on": 1,
+	} {
 		if got := strings.Count(out.String(), part); got != want {
-			t.Errorf("the page and the JSON have %q %d times, want %d", part, got, want)
+			t.Errorf("the page, the JSON and the text have %q %d times, want %d", part, got, want)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 // bench runs a short interlock bench.
@@ -54,7 +55,7 @@ func TestBench(t *testing.T) {
 		`Store redis file redis`,
 		`Suits correctness no( opt-in){2}`,
 		`Frozen holder's lock ends after TTL never after TTL`,
-		`Hand-off( FIGURE){2} not measured\n with tokens -( FIGURE){2}`,
+		`Hand-off( FIGURE){3}\n with tokens -( FIGURE){2}`,
 		`Recovery( FIGURE){3}`,
 		`measured at a TTL of 2s 2s 2s`,
 		`grows with the TTL yes no yes`,
@@ -63,6 +64,29 @@ func TestBench(t *testing.T) {
 	for _, says := range []string{"fencing: volatile", "fencing=counter", "may be noise", redis.Addr()} {
 		if !strings.Contains(out, says) {
 			t.Errorf("the tables do not say %q", says)
+		}
+	}
+}
+
+func TestBench_RedlockEntryWithCounter_HasNoEmptyCell(t *testing.T) {
+	var nodes []string
+	for range 3 {
+		nodes = append(nodes, testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr())
+	}
+	config, path := filepath.Join(t.TempDir(), "locks.yaml"), filepath.Join(t.TempDir(), "report.html")
+	url := "redlock://" + strings.Join(nodes, ",") + "?quarantine=off&fencing=counter&token_base=1000&node_timeout=2s"
+	expect.OK(t, os.WriteFile(config, []byte("lockers:\n  stock:\n    url: "+url+"\n    purpose: correctness\n    fencing: volatile\n"), 0o600))
+	out, errOut, code := bench(t, "--config", config, "--html", path)
+	if code != 0 {
+		t.Fatalf("exit code %d: %s%s", code, out, errOut)
+	}
+	checkRows(t, out, `GUARANTEES stock`, `Fencing tokens volatile`, `Acquire and release, p50 FIGURE\n with tokens FIGURE`,
+		`Longest wait FIGURE`, `Recovery FIGURE`, `stock at `+strings.Join(nodes, ", "))
+	page, err := os.ReadFile(path)
+	expect.OK(t, err)
+	for part, want := range map[string]int{"not measured": 0, "(tokens)": 0, "leave that parameter out": 0, "second Locker": 2} {
+		if got := strings.Count(out+string(page), part); got != want {
+			t.Errorf("the text and the page have %q %d times, want %d", part, got, want)
 		}
 	}
 }
@@ -128,6 +152,7 @@ func TestBenchOfAll_Long(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, errOut)
 	}
 	checkMeasured(t, out, "Recovery")
+	checkRows(t, out, `Hand-off( FIGURE){6}`)
 	checkRows(t, out,
 		`Store memory file redis redlock etcd zookeeper`,
 		`Recovery -( FIGURE){5}`, // no other process can hold a lock in memory
