@@ -65,7 +65,7 @@ var importsOf = map[string]string{
 	"clientv3": "go.etcd.io/etcd/client/v3", "concurrency": "go.etcd.io/etcd/client/v3/concurrency", "zk": "github.com/go-zookeeper/zk",
 	"sqltable": "github.com/interlock-go/lock/sqltable",
 	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
-	"maps": "maps", "slices": "slices",
+	"maps": "maps", "slices": "slices", "strings": "strings",
 	"pgx": "github.com/jackc/pgx/v5", "pgxfence": "github.com/interlock-go/lock/fence/pgxfence", "gorm": "gorm.io/gorm",
 }
 

@@ -3,6 +3,7 @@ package storetest_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,6 +30,11 @@ func TestCompare(t *testing.T) {
 	for _, kind := range storetest.All() {
 		s := storetest.StartStock(t, kind)
 		lockers[string(kind)], peers[string(kind)] = s.Locker(t), s.Locker(t)
+		if kind == storetest.Redis || kind == storetest.Redlock {
+			plain, name := *s, string(kind)+"-plain"
+			plain.URL = strings.Replace(s.URL, "fencing=counter", "fencing=none", 1)
+			lockers[name], peers[name] = plain.Locker(t), plain.Locker(t)
+		}
 	}
 	quick := evaluate.Options{Peers: peers, Rounds: 7, For: 20 * time.Millisecond, Callers: 4}
 	report, err := evaluate.Compare(t.Context(), lockers, quick)
