@@ -41,7 +41,7 @@ var (
 	}}
 
 	etcdPairTable      = &table{name: "EtcdPair", columns: pairTableColumns(etcdBare), rows: []contestant{etcdBare, etcdOurs, etcdEndless, etcdMutex}}
-	etcdCallersTable   = &table{name: "EtcdCallers", columns: callersColumns(etcdBare), rows: []contestant{etcdBare, etcdOurs}}
+	etcdCallersTable   = &table{name: "EtcdCallers", columns: callersColumns(etcdBare), rows: []contestant{etcdBare, etcdOurs, etcdMutex}}
 	etcdCrowdTable     = &table{name: "EtcdCrowd", columns: callersColumns(etcdBare), rows: []contestant{etcdBare, etcdOurs}}
 	etcdHandOffTable   = &table{name: "EtcdHandOff", columns: handOffColumns(etcdDelete), rows: []contestant{etcdDelete, etcdOurs, etcdMutex}}
 	etcdContendedTable = &table{name: "EtcdContended", columns: queuedColumns(etcdQueue), rows: []contestant{etcdQueue, etcdOurs, etcdMutex}}

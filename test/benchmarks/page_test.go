@@ -95,7 +95,7 @@ var sections = []section{
 		{"No hold, locks/s", zkContendedTable, "acquisitions/s"},
 		{"No hold, longest wait, ms", zkContendedTable, "longest wait ms"},
 	}},
-	{"Postgres", []string{"interlock", "bare"}, []pageRow{
+	{"Postgres", []string{"interlock", "bare", "go-pglock"}, []pageRow{
 		{"Latency, µs", pgPairTable, "p50 µs"},
 		{"Allocations", pgPairTable, "allocations"},
 		{"Latency with a token, µs", pgTokenTable, "p50 µs"},

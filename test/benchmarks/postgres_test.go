@@ -29,15 +29,15 @@ var (
 	pgFenced  = contestant{name: interlock.name, open: openPGOurs(lock.WithToken())}
 	pgEndless = contestant{name: interlockEndless.name, open: pgOurs.open, endless: true}
 
-	pgPairTable    = &table{name: "PostgresPair", columns: pairTableColumns(pgBare), rows: []contestant{pgBare, pgOurs, pgEndless}}
+	pgPairTable    = &table{name: "PostgresPair", columns: pairTableColumns(pgBare), rows: []contestant{pgBare, pgOurs, pgEndless, pglockPeer}}
 	pgTokenTable   = &table{name: "PostgresToken", columns: pairTableColumns(pgToken), rows: []contestant{pgToken, pgFenced}}
-	pgCallersTable = &table{name: "PostgresCallers", columns: callersColumns(pgEach), rows: []contestant{pgEach, pgOurs}}
+	pgCallersTable = &table{name: "PostgresCallers", columns: callersColumns(pgEach), rows: []contestant{pgEach, pgOurs, pglockPeer}}
 	pgCrowdTable   = &table{name: "PostgresCrowd", columns: callersColumns(pgEach), rows: []contestant{pgEach, pgOurs}}
 	pgHandOffTable = &table{name: "PostgresHandOff", columns: []column{
 		{title: "p50 µs", format: "%.0f"},
 		{title: "× the queue", format: "%.2f", of: pgQueue.name},
-	}, rows: []contestant{pgQueue, pgOurs}}
-	pgContendedTable = &table{name: "PostgresContended", columns: queuedColumns(pgQueue), rows: []contestant{pgQueue, pgOurs}}
+	}, rows: []contestant{pgQueue, pgOurs, pglockPeer}}
+	pgContendedTable = &table{name: "PostgresContended", columns: queuedColumns(pgQueue), rows: []contestant{pgQueue, pgOurs, pglockPeer}}
 	pgBesideTable    = &table{name: "PostgresBesideLocks", columns: pgContendedTable.columns, rows: pgContendedTable.rows}
 )
 
@@ -106,10 +106,14 @@ func openPGBare(take string) func(context.Context, string, options) (client, err
 	}
 }
 
-func (c pgBareClient) acquire(ctx context.Context, name string) (hold, error) {
+func advisoryKey(name string) int64 {
 	sum := fnv.New64()
 	sum.Write([]byte(name))
-	key := int64(sum.Sum64())
+	return int64(sum.Sum64())
+}
+
+func (c pgBareClient) acquire(ctx context.Context, name string) (hold, error) {
+	key := advisoryKey(name)
 	var got bool
 	err := c.c.QueryRow(ctx, c.take, key).Scan(&got)
 	if err == nil && !got {

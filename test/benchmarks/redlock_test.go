@@ -46,7 +46,7 @@ var (
 	}}
 
 	redlockTable   = &table{name: "RedlockPair", columns: pairTableColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs, redlockEndless, redsyncFive}}
-	redlockCallers = &table{name: "RedlockCallers", columns: callersColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs}}
+	redlockCallers = &table{name: "RedlockCallers", columns: callersColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs, redsyncFive}}
 	redlockMany    = &table{name: "RedlockCrowd", columns: callersColumns(fiveBare), rows: []contestant{fiveBare, redlockOurs}}
 	redlockHanging = &table{name: "RedlockHanging", columns: pairTableColumns(fiveHasty), rows: []contestant{fiveHasty, redlockOurs}}
 	redlockHandOff = &table{name: "RedlockHandOff", columns: handOffColumns(fiveRelease), rows: []contestant{fiveRelease, redlockOurs, redsyncFive}}
