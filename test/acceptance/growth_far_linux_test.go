@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -51,7 +50,8 @@ func BenchmarkGrowthFar(b *testing.B) {
 const jobTime = 200 * time.Millisecond
 
 // BenchmarkGrowthFarSemaphore lets 50 Lockers run jobs on Slots(20) of the SQL table, with a round
-// trip of 20 ms.
+// trip of 20 ms. A later caller can pass a waiter when two slots become free together, because each
+// waiter claims its own.
 func BenchmarkGrowthFarSemaphore(b *testing.B) {
 	lockers, slots, rampUp, lasts := 50, 20, 2*time.Second, 5*time.Second
 	setups := []struct{ store, setting string }{{"postgres+table", "max_connections=500"}, {"mysql+table", "--max-connections=500"}}
@@ -77,7 +77,6 @@ func BenchmarkGrowthFarSemaphore(b *testing.B) {
 			b.ReportMetric(atWork, "slots-at-work")
 			b.ReportMetric(float64(passed), "most-passed")
 			b.ReportMetric(float64(lead.Milliseconds()), "ms-passed-by")
-			publish(b, "semaphore", []string{s.store}, 1, fmt.Sprintf("%.1f", atWork), strconv.Itoa(passed), strconv.FormatInt(lead.Milliseconds(), 10))
 		})
 	}
 }
