@@ -32,39 +32,29 @@ func figure(t *testing.T, store, label, library string) float64 {
 
 func TestREADME_SpeedTable_FollowsFromTheBenchmarks(t *testing.T) {
 	peers := []struct{ store, library string }{
-		{"Redis", "redsync"}, {"Redis", "bsm/redislock"}, {"Redis", "rueidislock"}, {"etcd", "concurrency.Mutex"}, {"ZooKeeper", "zk.Lock"},
+		{"Redis", "redsync"}, {"Redis", "bsm/redislock"}, {"Redis", "rueidislock"}, {"Redlock", "redsync"},
+		{"etcd", "concurrency.Mutex"}, {"ZooKeeper", "zk.Lock"}, {"Postgres", "go-pglock"},
 	}
 	var want strings.Builder
 	for _, row := range []struct{ label, source string }{
-		{"acquire and release", "Latency, µs"},
-		{"hand-off after waiting 20 ms", "Hand-off, µs"},
-		{"after 170 ms", "Hand-off after a long wait, µs"},
-		{"eight clients, 5 ms of work: per lock", "Contended, locks/s"},
-		{"their longest wait", "Contended, longest wait, ms"},
-		{"eight clients, no work: per lock", "No hold, locks/s"},
-		{"their longest wait", "No hold, longest wait, ms"},
-		{"a crowd, tenfold overload: per order", "Crowd of 500 a second, orders/s"},
+		{"one caller", "Latency, µs"},
+		{"32 callers", "32 callers, locks/s"},
+		{"hand-off after a long wait", "Hand-off after a long wait, µs"},
+		{"longest wait with 5 ms of work", "Contended, longest wait, ms"},
 	} {
-		timeRatio := func(store, library string) float64 {
-			ratio := figure(t, store, row.source, "interlock") / figure(t, store, row.source, library)
-			if strings.HasSuffix(row.source, "/s") {
-				return 1 / ratio
-			}
-			return ratio
-		}
 		want.WriteString("| " + row.label + " |")
 		for _, p := range peers {
-			fmt.Fprintf(&want, " %.2f |", timeRatio(p.store, p.library))
+			timeRatio := figure(t, p.store, row.source, "interlock") / figure(t, p.store, row.source, p.library)
+			if strings.HasSuffix(row.source, "/s") {
+				timeRatio = 1 / timeRatio
+			}
+			if slower := timeRatio >= 1.005; slower {
+				fmt.Fprintf(&want, " **%.2f** |", timeRatio)
+			} else {
+				fmt.Fprintf(&want, " %.2f |", timeRatio)
+			}
 		}
-		if strings.HasPrefix(row.source, "Crowd") { // most bare clients are no lock that a buyer could give up on
-			want.WriteString(" – |\n")
-			continue
-		}
-		var bare []float64
-		for _, store := range []string{"Redis", "Redlock", "etcd", "ZooKeeper", "Postgres"} {
-			bare = append(bare, timeRatio(store, "bare"))
-		}
-		fmt.Fprintf(&want, " %.1f–%.1f |\n", slices.Min(bare), slices.Max(bare))
+		want.WriteString("\n")
 	}
 	if !strings.Contains(read(t, "../README.md"), want.String()) {
 		t.Errorf("the README's table must have these rows:\n%s", &want)

@@ -10,9 +10,9 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// readmeRows has the scenarios behind each row of the README's table. For each way in which they can
+// manualRows has the scenarios behind each row of the manual's table. For each way in which they can
 // hold (y), not hold (n) or not apply (-), it has the cells that may stand there.
-var readmeRows = []struct {
+var manualRows = []struct {
 	question, scenarios string
 	cells               map[string][]string
 }{
@@ -28,17 +28,17 @@ var readmeRows = []struct {
 	{"keep your deadline when the server hangs?", "frozen-server", map[string][]string{"y": {"yes"}, "n": {"not by default", "cannot cancel"}}},
 }
 
-func TestREADME_Table_FollowsFromTheRecord(t *testing.T) {
+func TestManual_Table_FollowsFromTheRecord(t *testing.T) {
 	columns := []string{"redis/%s/interlock", "redis/%s/redsync", "redis/%s/redislock", "redis/%s/rueidislock", "etcd/%s/mutex", "zookeeper/%s/zk.Lock"}
 	letters := map[string]string{"holds": "y", "breaks": "n", "differs": "n", "": "-"}
 	r := readRecord(t)
-	readme, err := os.ReadFile("../../../README.md")
+	manual, err := os.ReadFile("../../../docs/moving-in.md")
 	expect.OK(t, err)
-	if count := fmt.Sprintf("[%d failure scenarios]", len(scenarios)); !strings.Contains(string(readme), count) {
-		t.Errorf("the README lacks %s", count)
+	if count := fmt.Sprintf("[%d failure scenarios]", len(scenarios)); !strings.Contains(string(manual), count) {
+		t.Errorf("the manual lacks %s", count)
 	}
-	for _, row := range readmeRows {
-		_, rest, _ := strings.Cut(string(readme), "| "+row.question+" | ")
+	for _, row := range manualRows {
+		_, rest, _ := strings.Cut(string(manual), "| "+row.question+" | ")
 		line, _, _ := strings.Cut(rest, "\n")
 		cells := strings.Split(strings.TrimRight(line, " |\r"), " | ")
 		if len(cells) != len(columns) {
