@@ -27,12 +27,12 @@ func TestBenchStore_Counter_OnlyLocksThatAskGetTokens(t *testing.T) {
 	s, server := openCounterStore(t)
 	var last lock.Token
 	for _, l := range []lock.Locker{s.locker, s.peer} {
-		plain, err := l.Acquire(t.Context(), "n")
+		plain, err := l.Acquire(expect.Context(t), "n")
 		expect.OK(t, err)
 		if token, ok := plain.Token(); ok {
 			t.Errorf("a lock that asked for no token got %d", token)
 		}
-		fenced, err := l.Acquire(t.Context(), "n", lock.WithToken(), lock.MaxWait(10*time.Second)) // plain has another name
+		fenced, err := l.Acquire(expect.Context(t), "n", lock.WithToken(), lock.MaxWait(10*time.Second)) // plain has another name
 		expect.OK(t, err)
 		token, _ := fenced.Token()
 		if token <= last {
