@@ -25,6 +25,8 @@ const (
 	programs = wholeCommand + "storetest/... internal/harness/... test/interop "
 	// largeImports take long to compile, with clients such as those of S3, Kubernetes, MongoDB and SQLite.
 	largeImports = "cmd/... kubernetes/... lockotel/... mongodb/... s3/... zookeeper/kerberos test/config test/reconnect test/urls "
+	// everyStore test settings, logins and the harness, and start the servers of one store after another.
+	everyStore = "test/config test/reconnect test/urls internal/harness/testserver "
 	// suites have scripts of their own.
 	suites   = "test/acceptance test/benchmarks/... test/compat test/operations test/soak "
 	notQuick = suites + programs + "test/fence test/identity test/overload test/sqltable examples/... "
@@ -73,7 +75,10 @@ const (
 	conditionCells = "Matrix//@"
 )
 
-var longLoops = []string{"INTERLOCK_LONG=1"}
+var (
+	longLoops  = []string{"INTERLOCK_LONG=1"}
+	oldServers = []string{"INTERLOCK_OLD_SERVERS=1"}
+)
 
 func command(words ...string) []string { return words }
 
@@ -142,8 +147,9 @@ var plan = []stage{
 		{in: "memory redis " + builtCommand, run: "^Test(Conformance|Run_Endings)$", env: longLoops, mode: noRace},
 	}},
 	{"extra", fullTier(), []step{
-		{in: "...", run: extra, skip: "^TestConformance/" + loadCheck, env: []string{"INTERLOCK_OLD_SERVERS=1"}, extra: true, serial: true},
+		{in: "...", except: everyStore, run: extra, skip: "^TestConformance/" + loadCheck, env: oldServers, extra: true, serial: true},
 	}},
+	{"extra-others", nightlyTier("extra"), []step{{in: everyStore, run: extra, env: oldServers, extra: true, serial: true}}},
 	{"extra-load", fullTier("extra"), []step{
 		{in: "...", run: "^TestConformance.*" + extra, subtests: loadCheck, extra: true, serial: true, mode: noRace},
 	}},
