@@ -22,18 +22,25 @@ func init() { earlyFeatures = append(earlyFeatures, startSpread) }
 // shards leave a remainder among two members, and exactly one must move to a third.
 var shards = []string{ShardPrefix + "0", ShardPrefix + "1", ShardPrefix + "2"}
 
+// handOverPause is how long a member hands no shard over after it has taken one back.
+const handOverPause = time.Minute
+
 // spread has the calls of leader.Spread. Each needs its own Locker, since Postgres counts sessions.
 type spread struct {
 	mu        sync.Mutex
 	members   []*member
-	movesLeft int // how many more terms Spread may end of its own accord
+	movesLeft int  // how many more terms Spread may end of its own accord
+	takenBack bool // since the last allowMoves, a member has taken back a shard that it had handed over
 }
 
 // member is a call of leader.Spread.
 type member struct {
 	role  string
 	leave context.CancelFunc
-	leads []string // guarded by spread.mu
+
+	// These are guarded by spread.mu.
+	leads      []string
+	handedOver []string // since the last allowMoves
 
 	extra atomic.Pointer[lock.Handle] // the lock that raises its share by one
 }
@@ -61,7 +68,14 @@ func startSpread(c *Cell) check {
 		},
 		last: func() {
 			// The locks of a lost session may have to expire.
-			if err := s.awaitEvenShares(c, lock.DefaultTTL+recoveryTimeout); err != nil {
+			err := s.awaitEvenShares(c, lock.DefaultTTL+recoveryTimeout)
+			// The third member has joined just as another returned: see the doc comment of leader.Spread.
+			pausedAfterOutage := s.hasTakenBack() && len(c.observations(LocksLost)) > 0
+			if err != nil && pausedAfterOutage {
+				c.Note("a shard was taken back, so hand-overs pause")
+				err = s.awaitEvenShares(c, handOverPause)
+			}
+			if err != nil {
 				c.problem("%v", err)
 			}
 		},
@@ -80,7 +94,7 @@ func (s *spread) join(c *Cell, role string, l lock.Locker) {
 		s.beginTerm(m, name)
 		defer s.endTerm(m, name)
 		c.awaitLoss(term, h)
-		if ctx.Err() == nil && c.running.Err() == nil && h.Err() == nil && !s.useMove() {
+		if ctx.Err() == nil && c.running.Err() == nil && h.Err() == nil && !s.useMove(m, name) {
 			c.observe(observation{outcome: LocksLost, lock: name, detail: fmt.Sprintf("leader.Spread gave up %q, which the %s still held", name, role)})
 		}
 		return term.Err()
@@ -108,6 +122,7 @@ func (s *spread) beginTerm(m *member, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m.leads = append(m.leads, name)
+	s.takenBack = s.takenBack || slices.Contains(m.handedOver, name)
 }
 
 func (s *spread) endTerm(m *member, name string) {
@@ -120,12 +135,23 @@ func (s *spread) allowMoves(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.movesLeft = n
+	s.takenBack = false
+	for _, m := range s.members {
+		m.handedOver = nil
+	}
 }
 
-// useMove reports whether one more move was allowed.
-func (s *spread) useMove() bool {
+func (s *spread) hasTakenBack() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.takenBack
+}
+
+// useMove records that m hands a shard over, and reports whether one more move was allowed.
+func (s *spread) useMove(m *member, name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m.handedOver = append(m.handedOver, name)
 	s.movesLeft--
 	return s.movesLeft >= 0
 }
