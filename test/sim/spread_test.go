@@ -171,7 +171,13 @@ func (g *spreadGroup) expiry() time.Duration {
 func (g *spreadGroup) joinRound() {
 	before := g.terms.moved()
 	g.join()
-	g.expectMoves("a join", evenWithin, before, len(g.list)/len(g.live))
+	moves := len(g.list) / len(g.live)
+	// While a peer waits for an extra lock's first token, the new process may take that lock.
+	mayGetExtraLock := g.w.firstToken > 0 && len(g.list)%len(g.live) > 0
+	if mayGetExtraLock {
+		moves++
+	}
+	g.expectMoves("a join", evenWithin, before, moves)
 }
 
 func (g *spreadGroup) leaveRound() { g.endRound("a leave", evenWithin, 1, g.leave) }
