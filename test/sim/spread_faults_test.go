@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -125,6 +126,7 @@ func (g *spreadGroup) breakLock(*process, time.Duration) {
 	name := oneOf(g.r, g.claimedNames()...)
 	if holders, _ := lock.Inspect(g.t.Context(), g.operator, name); len(holders) > 0 {
 		g.note("%s of %s is broken: %v", name, holders[0].Owner, lock.Break(g.t.Context(), g.operator, holders[0]))
+		g.extraBroken = g.extraBroken || strings.HasPrefix(name, extraLockPrefix)
 	}
 }
 

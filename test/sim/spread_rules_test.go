@@ -199,15 +199,31 @@ func (g *spreadGroup) expectRecovery(event string, within time.Duration) {
 	time.Sleep(within + g.tokenDelay())
 	g.expectLeaders(fmt.Sprint(within, " after ", event), evenWithin)
 	time.Sleep(time.Until(g.avoidedUntil))
-	for end := time.Now().Add(longestAdmissionPause); (g.isPaused() || !g.isEven()) && time.Now().Before(end) && !g.w.isBroken(); {
+	mayMove := func() bool { return g.isPaused() || !g.isEven() || g.extraBroken && g.isExtraLockFree() }
+	for end := time.Now().Add(longestAdmissionPause); mayMove() && time.Now().Before(end) && !g.w.isBroken(); {
 		time.Sleep(evenWithin)
 	}
+	g.extraBroken = false
 	g.expectSettled("the pause that followed "+event, 2*evenWithin)
 }
 
 func (g *spreadGroup) isPaused() bool {
 	holders, err := lock.Inspect(g.t.Context(), g.operator, groupName+"/members/_paused")
 	return err != nil || len(holders) > 0
+}
+
+// isExtraLockFree reports whether a process can still raise its share, which would move a name.
+// Nothing signals that an extra lock was broken, and at rest a process tries one every 30 s.
+func (g *spreadGroup) isExtraLockFree() bool {
+	if !g.listsAgree() {
+		return false
+	}
+	for i := range len(g.live[0].list) % len(g.live) {
+		if holders, err := lock.Inspect(g.t.Context(), g.operator, fmt.Sprint(extraLockPrefix, i)); err != nil || len(holders) == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // expectMoves is expectSettled with a limit on the moves since the count before, if the lists agree.

@@ -76,9 +76,10 @@ func TestSpread_OneNewProcessDies_FleetKeepsItsCapacity(t *testing.T) {
 }
 
 const (
-	groupName    = "shards"
-	spreadRounds = 6
-	maxProcesses = 6
+	groupName       = "shards"
+	extraLockPrefix = groupName + "/members/_extra/"
+	spreadRounds    = 6
+	maxProcesses    = 6
 )
 
 // spreadGroup is the processes that call leader.Spread in one world.
@@ -99,6 +100,7 @@ type spreadGroup struct {
 	exited  sync.WaitGroup
 
 	hadDeaths    bool          // or faults that look like them, so a further death may pause admission for longer
+	extraBroken  bool          // an extra lock was broken since the last recovery
 	avoidedFor   time.Duration // at most, by a process in which a name has failed
 	avoidedUntil time.Time
 
