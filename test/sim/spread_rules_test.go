@@ -243,15 +243,15 @@ func (g *spreadGroup) expectRest() {
 		g.expectFewRequests()
 	}
 	if g.listsAgree() { // otherwise a process may still ask for names
-		g.expectUnchanged(before) // every name has a term, so none can begin unless one ends
+		g.expectFewEnded(before, 0) // every name has a term, so none can begin unless one ends
 	}
 }
 
-func (g *spreadGroup) expectUnchanged(terms []*term) {
-	for _, t := range terms {
-		if t.ctx.Err() != nil {
-			g.w.broke(ruleRest, t.name, "%s has %v", t.p.name, t.h)
-		}
+func (g *spreadGroup) expectFewEnded(terms []*term, most int) {
+	ended := slices.DeleteFunc(slices.Clone(terms), func(t *term) bool { return t.ctx.Err() == nil })
+	if len(ended) > most {
+		t := ended[0]
+		g.w.broke(ruleRest, t.name, "%s has %v", t.p.name, t.h)
 	}
 }
 

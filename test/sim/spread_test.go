@@ -272,11 +272,17 @@ func (g *spreadGroup) isolationRound() {
 func (g *spreadGroup) failureRound() {
 	const longestPause = 10 * time.Second // before Spread calls failed work again
 	d := g.upTo(2 * longestPause)
-	g.failWork(oneOf(g.r, g.live...), d)
-	others := g.terms.current()
+	p := oneOf(g.r, g.live...)
+	share := g.terms.share(p)
+	g.failWork(p, d)
+	others, moves := g.terms.current(), 0
+	// Then p leaves the group. As after a kill, a peer may take its names early, and hand others over.
+	if givesAllUp := g.terms.share(p) == 0 && d > giveUpAfter; givesAllUp {
+		moves = share
+	}
 	time.Sleep(d + longestPause)
 	if g.listsAgree() {
-		g.expectUnchanged(others)
+		g.expectFewEnded(others, moves)
 	}
 	g.expectRecovery("failures", evenWithin)
 }
