@@ -14,6 +14,9 @@ type spreadFault func(p *process, d time.Duration)
 // longestCall is how long a call that began under a fault may last: see wire.Do.
 const longestCall = 15 * time.Second
 
+// idleSearch is how often a process that has its share looks for free names.
+const idleSearch = 30 * time.Second
+
 // stormRound has only some kinds of faults, so that a few kinds do not hide the others.
 func (g *spreadGroup) stormRound() {
 	kinds := []spreadFault{
@@ -32,7 +35,13 @@ func (g *spreadGroup) stormRound() {
 	}
 	time.Sleep(time.Until(end))
 	g.setLossy(false)
-	g.expectRecovery("the faults", longestCall+g.expiry()+evenWithin)
+	within := longestCall + g.expiry() + evenWithin
+	// Close may leave a lock to expire, and the process that is below its share may not list that name.
+	if g.closedEarly && !g.listsAgree() {
+		within += idleSearch
+	}
+	g.closedEarly = false
+	g.expectRecovery("the faults", within)
 }
 
 func (g *spreadGroup) setLossy(lossy bool) {
@@ -100,6 +109,7 @@ func (g *spreadGroup) crashAtStart(*process, time.Duration) {
 func (g *spreadGroup) closeLocker(p *process, _ time.Duration) {
 	g.remove(p, "closes its Locker")
 	p.closed.Store(true)
+	g.closedEarly = true
 	g.exited.Go(func() { _ = p.locker.Close() }) // it fails under other faults
 	g.join()
 }

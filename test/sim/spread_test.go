@@ -101,6 +101,7 @@ type spreadGroup struct {
 
 	hadDeaths    bool          // or faults that look like them, so a further death may pause admission for longer
 	extraBroken  bool          // an extra lock was broken since the last recovery
+	closedEarly  bool          // a Locker was closed before Spread returned, in this round
 	avoidedFor   time.Duration // at most, by a process in which a name has failed
 	avoidedUntil time.Time
 
