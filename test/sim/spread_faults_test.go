@@ -140,13 +140,18 @@ func (g *spreadGroup) breakLock(*process, time.Duration) {
 	}
 }
 
+// mayGiveUp reports whether failures for d can make p offer a name to its peers. They may continue
+// an earlier series of failures, however short they are.
+func (p *process) mayGiveUp(d time.Duration) bool { return d > giveUpAfter || p.hasFailed }
+
 func (g *spreadGroup) failWork(p *process, d time.Duration) {
 	g.note("some work of %s fails for %v", p.name, d)
 	p.failing.begin(d)
-	if d > giveUpAfter {
+	if p.mayGiveUp(d) {
 		g.avoidedFor = min(max(2*g.avoidedFor, time.Minute), longestAdmissionPause)
 		g.avoidedUntil = later(g.avoidedUntil, time.Now().Add(d+g.avoidedFor))
 	}
+	p.hasFailed = true
 	for _, t := range g.terms.current() {
 		if t.p == p && g.w.upTo(2) == 0 {
 			t.fail()

@@ -274,11 +274,11 @@ func (g *spreadGroup) failureRound() {
 	const longestPause = 10 * time.Second // before Spread calls failed work again
 	d := g.upTo(2 * longestPause)
 	p := oneOf(g.r, g.live...)
-	share := g.terms.share(p)
+	share, mayGiveUp := g.terms.share(p), p.mayGiveUp(d)
 	g.failWork(p, d)
 	others, moves := g.terms.current(), 0
 	// Then p leaves the group. As after a kill, a peer may take its names early, and hand others over.
-	if givesAllUp := g.terms.share(p) == 0 && d > giveUpAfter; givesAllUp {
+	if givesAllUp := g.terms.share(p) == 0 && mayGiveUp; givesAllUp {
 		moves = share
 	}
 	time.Sleep(d + longestPause)
