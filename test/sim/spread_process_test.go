@@ -100,7 +100,7 @@ func (p *process) work(ctx context.Context, name string, given leader.Term) erro
 	h, _ := lock.FromContext(ctx)
 	working, fail := context.WithCancel(ctx)
 	defer fail()
-	t := &term{p: p, name: name, token: given.Token, h: h, ctx: working, fail: fail}
+	t := &term{p: p, name: name, token: given.Token, began: time.Now(), h: h, ctx: working, fail: fail}
 	p.g.terms.begin(t)
 	defer p.g.terms.end(t)
 	if p.failing.left() > 0 {

@@ -26,8 +26,9 @@ const (
 
 const (
 	evenWithin            = 5 * time.Second
-	giveUpAfter           = 5 * time.Second  // of failures, before a name moves
-	firstAdmissionPause   = 30 * time.Second // after a single death
+	giveUpAfter           = 5 * time.Second         // of failures, before a name moves
+	takeBackWithin        = 4100 * time.Millisecond // of a hand-over, with 100 names
+	firstAdmissionPause   = 30 * time.Second        // after a single death
 	longestAdmissionPause = 10 * time.Minute
 	anyMoves              = math.MaxInt
 )
@@ -37,6 +38,7 @@ type term struct {
 	p     *process
 	name  string
 	token lock.Token
+	began time.Time
 	h     *lock.Handle
 	ctx   context.Context
 	fail  context.CancelFunc

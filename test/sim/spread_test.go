@@ -228,7 +228,9 @@ func (g *spreadGroup) endRound(event string, within time.Duration, movesPerName 
 		g.joinRound()
 	}
 	p := oneOf(g.r, g.live...)
-	before, moves := g.terms.moved(), movesPerName*g.terms.share(p)
+	// A peer takes back a name that it has just handed over, even above its share.
+	mayReturn := g.terms.where(func(t *term) bool { return t.p == p && time.Since(t.began) < takeBackWithin })
+	before, moves := g.terms.moved(), movesPerName*g.terms.share(p)+len(mayReturn)
 	if !g.listsAgree() {
 		moves = anyMoves
 	}
