@@ -25,7 +25,8 @@ import (
 )
 
 func TestReplicaSet_Extra(t *testing.T) {
-	s := newSite(t, testserver.MongoDBOptions{ReplicaSet: true, Cuttable: true})
+	const fixedTickets = "--setParameter=storageEngineConcurrencyAdjustmentAlgorithm=fixedConcurrentTransactions" // 128, for blockedDocument
+	s := newSite(t, testserver.MongoDBOptions{ReplicaSet: true, Cuttable: true, Args: []string{fixedTickets}})
 	admin := s.shop.Client().Database("admin")
 	var reply struct{ Config bson.M }
 	expect.OK(t, admin.RunCommand(expect.Context(t), bson.M{"replSetGetConfig": 1}).Decode(&reply))
@@ -98,9 +99,9 @@ func (s *site) ownClient(t *testing.T) {
 	expect.OK(t, client.Ping(expect.Context(t), nil))
 }
 
-// blockedDocument deletes one lock's document in a transaction that stays open for two TTLs. Each
-// renewal that waits for it holds one of the server's few write tickets, so any one batch may time
-// out meanwhile. The other locks must outlast that.
+// blockedDocument deletes one lock's document in a transaction that stays open for two TTLs. The
+// other locks must outlast that. About ten renewals wait for the document at a time, each with a
+// write ticket. By default a server on two cores begins with four, and adds more only slowly.
 func (s *site) blockedDocument(t *testing.T) {
 	const ttl = 12 * time.Second
 	ctx := expect.Context(t)
