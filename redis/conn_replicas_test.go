@@ -95,6 +95,37 @@ func TestReplicasInACluster(t *testing.T) {
 	}
 }
 
+// A master that resumes after a failover runs the requests that waited in its sockets, before it
+// learns that it was replaced. Only its lack of replicas shows that such a grant is void.
+func TestTryAcquire_ReplacedMasterResumes_GrantsNothingWithReplicas(t *testing.T) {
+	t.Parallel()
+	c := testserver.NeedReplicatedRedisCluster(t, 3, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
+	const name = "b" // its hash slot is on the first master
+	ctx, old, promoted := expect.Context(t), c.Nodes[0], adminOf(t, c.Replicas[0])
+	late := openLocker(t, clusterURL(c, "?replicas=1"))
+	h, err := late.Acquire(ctx, name)
+	must(t, err)
+	must(t, h.Release(ctx))
+	within(t, 10*time.Second, "the replica to have the release", func() bool {
+		keys, err := promoted.Keys(ctx, "interlock:{"+name+"}").Result()
+		return err == nil && len(keys) == 0
+	})
+
+	must(t, old.Pause())
+	tried := make(chan error, 1)
+	go func() {
+		_, err := late.TryAcquire(ctx, name)
+		tried <- err
+	}()
+	must(t, promoted.Do(ctx, "cluster", "failover", "takeover").Err())
+	_, err = openLocker(t, "redis://"+c.Replicas[0].Addr()+"?cluster=true").Acquire(ctx, name)
+	must(t, err)
+	must(t, old.Resume())
+	if err := <-tried; !errors.Is(err, lock.ErrUnavailable) && !errors.Is(err, lock.ErrHeld) {
+		t.Errorf("while the new master has a holder: %v, want %v or %v", err, lock.ErrUnavailable, lock.ErrHeld)
+	}
+}
+
 // TestSentinel loses a master under a holder and a waiter.
 func TestSentinel(t *testing.T) {
 	t.Parallel()
