@@ -157,7 +157,7 @@ type Exception struct {
 
 	Maybe bool          // a race decides, so the outcome need not occur
 	For   time.Duration // the limit of TwoHolders or LateLocks
-	Locks []string      // with LocksLost: the only names that may be lost; nil stands for all
+	Locks []string      // with LocksLost or TwoHolders: the only names that may have it; nil stands for all
 }
 
 // absence says why set-ups cannot have an operation.

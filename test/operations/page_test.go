@@ -166,7 +166,7 @@ func renderExceptions(exceptions []Exception, note func(reason string) int) stri
 
 func renderOutcome(e Exception) string {
 	words := string(e.Outcome)
-	if e.Locks != nil {
+	if e.Locks != nil && e.Outcome == LocksLost {
 		words = "affected " + words
 	}
 	if e.Maybe {

@@ -39,6 +39,10 @@ func init() {
 		Exception{On: on, In: []Operation{Failover}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Because: splitBrain},
 		Exception{On: on, In: []Operation{Failover}, Outcome: LocksLost, Maybe: true, Because: splitBrain},
 		Exception{On: on, In: []Operation{Failover}, Outcome: PeriodsRepeat, Maybe: true, Because: splitBrain},
+		Exception{ // both masters know the locks that were held before the pause
+			On: on, In: []Operation{SilentMember}, Outcome: TwoHolders, Maybe: true, For: followTimeout, Locks: []string{TurnsLock},
+			Because: "A master that resumes after it was replaced can grant a lock that was requested during its pause. `replicas=1` prevents that.",
+		},
 	)
 }
 
