@@ -22,7 +22,7 @@ func pages(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found = append(found, "../examples/README.md", "../examples/inventory/README.md")
+	found = append(found, "../examples/README.md", "../examples/inventory/README.md", "../test/README.md")
 	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && filepath.Ext(path) == ".md" {
 			found = append(found, path)
@@ -112,6 +112,16 @@ func TestLinks(t *testing.T) {
 			} else if anchor != "" && !slices.Contains(anchorsOf(target), anchor) {
 				t.Errorf("%s: link to %s: no such heading", page, m[1])
 			}
+		}
+	}
+}
+
+// The pages name a release by its version or its commit, which a user finds in go.mod.
+func TestPages_NumberNoRelease(t *testing.T) {
+	numbered := regexp.MustCompile(`(?i)\breleases? \d+\b`)
+	for _, page := range pages(t) {
+		for _, found := range numbered.FindAllString(read(t, page), -1) {
+			t.Errorf("%s has %q: name the version or the commit", page, found)
 		}
 	}
 }
