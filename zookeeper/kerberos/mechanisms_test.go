@@ -97,7 +97,7 @@ func (z secured) queue(ctx context.Context, name string, deleteFirst bool) ([]st
 		return nil, err
 	}
 	defer s.End()
-	parent := "/interlock/" + keyescape.Encode(name, keyescape.Marks) + "~"
+	parent := "/interlock/" + keyescape.Segment(name) + "~"
 	nodes, err := s.Children(ctx, parent)
 	if deleteFirst && len(nodes) > 0 {
 		sequence := func(node string) string { return node[strings.LastIndexByte(node, '~'):] }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/keyescape"
+	"github.com/interlock-go/lock/internal/base/percent"
 )
 
 // format is the version of the JSON in a record: see docs/internals/format.md.
@@ -162,7 +162,7 @@ func indexOf(entries []Entry, id string) int {
 }
 
 func (e *Entry) owner() string {
-	owner, _ := keyescape.Decode(e.Owner)
+	owner, _ := percent.Decode(e.Owner)
 	return owner
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
+	"github.com/interlock-go/lock/internal/base/percent"
 	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
 
@@ -47,7 +48,7 @@ func (k Keys) Record() string { return k.Base() + ":record" }
 
 // KeysOf returns the keys of a name. They share the memory of one string.
 func KeysOf(prefix, name string) Keys {
-	all := prefix + "{" + keyescape.Encode(name, keyescape.Marks+"/") + "}" + waitersSuffix
+	all := prefix + "{" + keyescape.Path(name) + "}" + waitersSuffix
 	n := len(all) - len(waitersSuffix)
 	return Keys{all[:n], all[:n+len(queueSuffix)], all}
 }
@@ -128,7 +129,7 @@ func (ks Keyspace) name(key string) (string, bool) {
 	if ks.Raw {
 		return name, name != "" && ks.CheckName(name) == nil
 	}
-	return keyescape.Decode(strings.TrimSuffix(strings.TrimPrefix(name, "{"), "}"))
+	return percent.Decode(strings.TrimSuffix(strings.TrimPrefix(name, "{"), "}"))
 }
 
 // pattern returns the SCAN pattern for the locks whose names begin with start.
@@ -137,5 +138,5 @@ func (ks Keyspace) pattern(start string) string {
 	if ks.Raw {
 		return quote(ks.Prefix+start) + "*"
 	}
-	return quote(ks.Prefix) + "{" + keyescape.Encode(start, keyescape.Marks+"/") + "*}"
+	return quote(ks.Prefix) + "{" + keyescape.Path(start) + "*}"
 }

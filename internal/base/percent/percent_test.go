@@ -1,4 +1,4 @@
-package keyescape
+package percent
 
 import "testing"
 
@@ -7,7 +7,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if got, ok := Decode(Encode(s, Marks)); !ok || got != s {
+		if got, ok := Decode(Encode(s, "-_.:+/")); !ok || got != s {
 			t.Errorf("%q came back as %q, %v", s, got, ok)
 		}
 		Decode(s)
