@@ -106,7 +106,7 @@ func (s *settings) readTLS(u *driver.URL, spelled urlparam.Settings) {
 	ca, cert, key := spelled.Name("tlsCAFile"), spelled.Name("tlsCertificateFile"), spelled.Name("tlsPrivateKeyFile")
 	switch both := spelled.Name("tlsCertificateKeyFile"); {
 	case spelled.Has("tlsCertificateKeyFilePassword"):
-		if _, err := urltls.ReadFile(u.Str(both, "")); err != nil {
+		if err := urltls.CheckKeyFile(u.Str(both, "")); err != nil {
 			u.Mistake("parameter %q: %w", both, err)
 		}
 		s.pass("tlsCertificateKeyFile", u.Str(both, ""))
