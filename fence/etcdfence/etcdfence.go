@@ -34,7 +34,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
-	"github.com/interlock-go/lock/fence/internal/fencing"
+	"github.com/interlock-go/lock/internal/base/fencewrite"
 )
 
 const defaultPrefix = "interlock-fence/"
@@ -69,7 +69,7 @@ func (f Fence) Txn(ctx context.Context, client *clientv3.Client, resource string
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("fence %q: %w", resource, err)
 	}
-	lasting, cancel := fencing.Outlast(ctx)
+	lasting, cancel := fencewrite.Outlast(ctx)
 	defer cancel()
 	res, err := client.Txn(lasting).
 		If(clientv3.Compare(clientv3.Value(key), ">", text(token))). // false if the key does not exist
@@ -83,7 +83,7 @@ func (f Fence) Txn(ctx context.Context, client *clientv3.Client, resource string
 	if refusal, ok := errors.AsType[rpctypes.EtcdError](err); ok && refusal.Code() != codes.Unavailable && !errors.Is(err, rpctypes.ErrNoSpace) {
 		return nil, fmt.Errorf("fence %q: %w", resource, err)
 	} else if err != nil {
-		return nil, fencing.Unconfirmed(resource, err)
+		return nil, fencewrite.Unconfirmed(resource, err)
 	}
 	answers := res.Responses
 	if res.Succeeded {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/interlock-go/lock/fence/internal/fencing"
+	"github.com/interlock-go/lock/internal/base/fencewrite"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -31,7 +32,7 @@ func TestCommit_ConnectionClosed_UnconfirmedOnlyIfSent(t *testing.T) {
 	for _, sent := range []bool{true, false} {
 		_, cause := conn.Exec(expect.Context(t), "commit").ReadAll()
 		err := fencing.Committed("r", cause)
-		if !errors.Is(err, pgconn.ErrConnClosed) || errors.Is(err, fencing.ErrUnconfirmed) != sent {
+		if !errors.Is(err, pgconn.ErrConnClosed) || errors.Is(err, fencewrite.ErrUnconfirmed) != sent {
 			t.Errorf("got %v, want a closed connection and ErrUnconfirmed: %v", err, sent)
 		}
 	}

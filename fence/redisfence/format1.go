@@ -11,13 +11,12 @@ import (
 )
 
 // Adopt declares that the key named resource holds a token of format 1, not data. From then on
-// every call for the resource, in any process, checks and raises that token too, so programs of
-// both formats fence each other. Call it once for each such resource before they run side by
-// side. It is not needed for a name that ends in ":fence".
+// every call for the resource, in any process, refuses a lower token. Call it once for each such
+// resource. It is not needed for a name that ends in ":fence".
 //
-// Without Adopt that key is never written, since it may be data. If it holds a greater number
-// than the token, Set and Run still refuse the write, unless the key is among their keys or a
-// fenced write has put such a number there. Raise ignores it.
+// Without Adopt that key may be data. If it holds a greater number than the token, Set and Run
+// still refuse the write, unless the key is among their keys or a fenced write has put such a
+// number there. Raise ignores it.
 func Adopt(ctx context.Context, client goredis.Scripter, resource string) error {
 	if err := fence.Presentable(resource, 1); err != nil {
 		return err
@@ -56,12 +55,9 @@ const readFormat1 = `
   end
 `
 
-// writeFormat1 raises an adopted record, and defines finish. That marks the key RESOURCE as data
-// if the script has named it and a later call could mistake it for a token.
-const writeFormat1 = `
-  if old and adopted then
-    redis.call('SET', resource, token)
-  end
+// markData defines finish. That marks the key RESOURCE as data if the script has named it and a
+// later call could mistake it for a token.
+const markData = `
   finish = function(answer)
     if named and not kind and (adopted or above(record() or '0', token)) then
       redis.pcall('SET', kindKey, 'data')

@@ -103,7 +103,7 @@ func TestRolesWithOwnSchemas(t *testing.T) {
 		must(t, api.raise(t, 6))
 		wantRefused(worker.raise(t, 5))
 
-		// An earlier release creates a second table. Its owner's grant is no reason to trust it.
+		// A second role has created its own table. Its owner's grant is no reason to trust it.
 		exec(t, connect(t, "pgx", as("worker")), fence.Postgres.Schema()+`; INSERT INTO interlock_fence VALUES ('r', 8);
 			GRANT USAGE ON SCHEMA worker TO api; GRANT ALL ON interlock_fence TO api`)
 		wantRefused(api.raise(t, 7))
