@@ -98,15 +98,23 @@ func TestCompare_TwoEqualStoresAndASlowerOne_OnlyTheEqualTie(t *testing.T) {
 				start := time.Now()
 				fast := func(string) time.Duration { return 2*time.Millisecond + machine(time.Since(start)) }
 				r := compareDelays(t, Options{}, fast, fast, func(string) time.Duration { return fast("") * 3 / 2 })
-				const equal = "a and a+token; a and b; a and b+token; a+token and b; a+token and b+token; b and b+token; c and c+token\n"
-				if want := "  p50: " + equal + "  callers/s: " + equal; !strings.Contains(r.SpreadNote(), want) {
-					t.Errorf("got:\n%v\nwant:\n%s", r.SpreadNote(), want)
+				const want = "a and a+token; a and b; a and b+token; a+token and b; a+token and b+token; b and b+token; c and c+token"
+				for _, column := range []string{columnP50, columnMany} {
+					var pairs []string
+					for _, tie := range r.Ties {
+						if tie.Column == column {
+							pairs = append(pairs, tie.A+" and "+tie.B)
+						}
+					}
+					if got := strings.Join(pairs, "; "); got != want {
+						t.Errorf("%s: got the ties %s, want %s", column, got, want)
+					}
 				}
 				for _, column := range []string{columnHandOff, columnOneName} {
 					for _, suffix := range []string{"", "+token"} {
 						tied := func(a, b string) bool { return slices.Contains(r.Ties, Tie{column, a + suffix, b + suffix}) }
 						if !tied("a", "b") || tied("a", "c") || tied("b", "c") {
-							t.Errorf("%s%s: want only a and b to tie:\n%s", column, suffix, r.SpreadNote())
+							t.Errorf("%s%s: want only a and b to tie: %v", column, suffix, r.Ties)
 						}
 					}
 				}
