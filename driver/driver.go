@@ -170,6 +170,7 @@ type Claim struct {
 const Any = 1<<31 - 1
 
 // MaxNumberedSlots is the greatest number of slots on a store with Guarantees.NumberedSlots.
+// Finding that all n slots are held takes n round trips there.
 const MaxNumberedSlots = 1000
 
 // Answer is the outcome of a call for one [Claim].

@@ -225,7 +225,7 @@ func (b *balancer) asks(ctx context.Context) bool {
 	asked := time.Since(s.askAt)
 	if asked > reportShortAfter && !s.shortageLogged {
 		s.shortageLogged = true
-		b.log.WarnContext(ctx, "leader: fewer names than this process's share are free: another group, an older version or a dead process may hold them",
+		b.log.WarnContext(ctx, "leader: fewer names than this process's share are free: another group or a dead process may hold them",
 			"names", b.load(), "share", b.share())
 	}
 	return asked >= 0

@@ -68,7 +68,7 @@ func TestTable_LoginsShareARole(t *testing.T) {
 		{"strict" + direct, "locks.a", option, "my app", ""},
 		{"strict" + direct, "b", role, "my app", ""},
 
-		// As earlier releases have it.
+		// A table that belongs to the login.
 		{"one" + direct, "c", "", "one", ""},
 		{"one" + direct, "c", role, "one", ""},
 		{"one" + direct, "c", "role=nobody", "one", ""},

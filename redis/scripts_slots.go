@@ -8,9 +8,9 @@ import "strconv"
 //	"<id>"    for each holder, scored by the number of its slot less driver.Any
 //	"-"       the end of the index, scored 0
 //
-// So older versions do not show it, and remove it before they add a holder. An index therefore
-// lacks no holder, and all holders have a slot and the same others. It is up to date unless it has
-// more entries than there are holders: Break leaves one behind.
+// So Inspect does not show it. Whoever adds a holder updates the index or removes it. An index
+// therefore lacks no holder, and all holders have a slot and the same others. It is up to date
+// unless it has more entries than there are holders: Break leaves one behind.
 
 // minIndexed is the number of holders from which a grant builds the index.
 const minIndexed = 16

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -92,21 +91,6 @@ func (m *semaphoreModel) member(c claim) string {
 	return fmt.Sprintf("%s %d%s %s", c.ID, c.Others, m.s.entry(c).slot, c.Owner)
 }
 
-// takeAsOlderVersion removes what has expired, and adds a holder without an entry in the index.
-func (m *semaphoreModel) takeAsOlderVersion(others int) {
-	c := m.s.slotClaim(others)
-	slot, fits := m.grant(others)
-	if !fits {
-		return
-	}
-	c.Slot, c.Data = slot, &claimState{keys: m.s.keyspace.Keys("n"), slot: "#" + strconv.Itoa(slot-1)}
-	now := time.Now()
-	must(m.T, m.admin.ZRemRangeByScore(m.Context(), holdersKey, "-inf", strconv.FormatInt(now.UnixMilli(), 10)).Err())
-	must(m.T, m.admin.ZAdd(m.Context(), holdersKey, goredis.Z{Score: float64(now.Add(c.TTL).UnixMilli()), Member: m.member(c)}).Err())
-	must(m.T, m.admin.Set(m.Context(), lockKey, "* 0 "+c.Owner, c.TTL).Err())
-	m.holders = append(m.holders, c)
-}
-
 // end ends the hold of c by a release, by expiry or by Break.
 func (m *semaphoreModel) end(c claim, way int) {
 	switch way {
@@ -134,8 +118,6 @@ func TestAcquire_SlotsAreDistinctAfterAnyChange(t *testing.T) {
 		switch step := random.IntN(200); {
 		case step < 2:
 			m.take([]int{others - 8, others + 8, driver.Any}[random.IntN(3)])
-		case step < 8:
-			m.takeAsOlderVersion(others)
 		case step < 100 || len(m.holders) == 0:
 			m.take(others)
 		case step < 120:

@@ -17,7 +17,7 @@ import (
 
 const (
 	// releaseMark begins the data of a lock that only MinHold keeps. The remaining time
-	// follows in place of the TTL. Earlier releases read the mark as that number's sign.
+	// follows in place of the TTL.
 	releaseMark = "+"
 	// releaseWrites is how often the mark is written. The resulting version can be mistaken
 	// neither for waitingVersion nor for the two writes of Revoke.

@@ -134,7 +134,7 @@ type Options struct {
 	// Tuned makes the servers small and quick, and short TTLs possible.
 	Tuned bool
 	// NoLogin lets anybody do anything, for clients that need other rights than today's code:
-	// earlier releases, and other libraries. It does not apply to Kubernetes or PgBouncer,
+	// other commits, and other libraries. It does not apply to Kubernetes or PgBouncer,
 	// and on S3 it gives the user every right.
 	NoLogin bool
 	// Settings are added to the Args or Settings of the servers' options in testserver.

@@ -11,10 +11,6 @@ import (
 	"github.com/interlock-go/lock/internal/base/backoff"
 )
 
-// MaxNumbered is the most slots of a [Numbered] semaphore. Finding that all n slots are held
-// takes n round trips.
-const MaxNumbered = driver.MaxNumberedSlots
-
 // Numbered gives semaphores to a store that has only exclusive, and perhaps shared, locks. The
 // store passes every call of Do and Wait through it. The zero value is ready to use.
 //

@@ -142,18 +142,18 @@ func TestLostRequestsLeaveNothing(t *testing.T) {
 
 func TestLargestSemaphore(t *testing.T) {
 	s := &store{Store: memory.NewStore(), noShared: true}
-	l, all := open(t, s), lock.Slots(slot.MaxNumbered)
-	for i := range slot.MaxNumbered {
+	l, all := open(t, s), lock.Slots(driver.MaxNumberedSlots)
+	for i := range driver.MaxNumberedSlots {
 		_, err := l.TryAcquire(t.Context(), "pool", all)
 		expect.OK(t, err)
-		if takes := s.takes.Load(); i == slot.MaxNumbered/2 && takes > 3*int64(i) {
+		if takes := s.takes.Load(); i == driver.MaxNumberedSlots/2 && takes > 3*int64(i) {
 			t.Errorf("%d slots took %d requests", i, takes)
 		}
 	}
 	if _, err := l.TryAcquire(t.Context(), "pool", all); !errors.Is(err, lock.ErrHeld) {
 		t.Errorf("a full semaphore: %v, want ErrHeld", err)
 	}
-	if _, err := l.Acquire(expect.Context(t), "pool", lock.Slots(slot.MaxNumbered+1)); !errors.Is(err, lock.ErrUnsupported) {
+	if _, err := l.Acquire(expect.Context(t), "pool", lock.Slots(driver.MaxNumberedSlots+1)); !errors.Is(err, lock.ErrUnsupported) {
 		t.Errorf("too many slots: %v, want ErrUnsupported", err)
 	}
 }

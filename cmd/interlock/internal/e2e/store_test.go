@@ -50,7 +50,7 @@ func TestDefaultStore(t *testing.T) {
 	p.mustEnd(exitcode.Held)
 	oneHumanLine(t, p.errors(), "warning", "file://")
 	startWith(t, withOwnHome(t, "LOCK_NAME=n"), "", "n", "--", "true").mustEnd(0)
-	// Earlier versions do not pass their store on.
+	// A wrapper has passed on only some of the variables.
 	startWith(t, withOwnHome(t, "LOCK_NAME=outer", "LOCK_SLOT=0"), "", "n", "--", "true").mustEnd(exitcode.Misuse)
 }
 
