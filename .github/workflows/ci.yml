@@ -33,7 +33,7 @@ jobs:
     steps:
       - &checkout
         uses: actions/checkout@v5
-        with: {fetch-depth: 0} # scripts/compat builds the releases from the history
+        with: {fetch-depth: 0} # scripts/compat builds the last release from the history
       - &trust-checkout
         run: git config --system --add safe.directory '*' # the runner's user owns the folder
       - &micromamba

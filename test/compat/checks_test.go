@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// queueTime lets a waiter reach the store; not every release can list waiters.
+	// queueTime lets a waiter reach the store; not every store can list waiters.
 	queueTime = 200 * time.Millisecond
 	// The median hand-off must beat polling once a second; the slowest must beat expiry.
 	maxMedianHandOff = 500 * time.Millisecond
@@ -34,9 +34,8 @@ func checkExclusion(holder, other *peer, options ...string) error {
 	if err != nil {
 		return fmt.Errorf("exclusion while %s holds %v: %w", holder.name, options, err)
 	}
-	// A release cannot parse labels in a later format, and some stores keep none.
-	if other.name == "today" && owner != "" && owner != holder.owner() {
-		return fmt.Errorf("today reads the owner %q as %q", holder.owner(), owner)
+	if owner != "" && owner != holder.owner() { // some stores keep no label
+		return fmt.Errorf("%s reads the owner %q as %q", other.name, holder.owner(), owner)
 	}
 	return holder.do("release")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/interlock-go/lock/test/catalog"
 )
 
-// sharedFence is fence for a database on which today's code has shared transactions and batches too.
+// sharedFence is fence for a database that has shared transactions and batches too.
 func sharedFence(kind, driver string, dialect sqlfence.SQL) func(*testing.T, server, build, build) string {
 	return func(t *testing.T, s server, old, current build) string {
 		t.Helper()

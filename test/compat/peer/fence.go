@@ -13,6 +13,8 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 	goredis "github.com/redis/go-redis/v9"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.mongodb.org/mongo-driver/v2/mongo"
+	mongooptions "go.mongodb.org/mongo-driver/v2/mongo/options"
 	_ "modernc.org/sqlite"
 
 	"github.com/interlock-go/lock"
@@ -21,18 +23,13 @@ import (
 	"github.com/interlock-go/lock/fence/httpfence"
 	"github.com/interlock-go/lock/fence/pgxfence"
 	"github.com/interlock-go/lock/fence/redisfence"
+	"github.com/interlock-go/lock/mongodb/mongofence"
 )
 
 type raiseFunc = httpfence.RaiserFunc
 
-// fences are those that not every release has.
-var fences = map[string]func(address string) (raiseFunc, error){}
-
-// openFence connects to a storage. Kind is a package under fence, or a driver of database/sql.
+// openFence connects to a storage. Kind is a fence's package, or a driver of database/sql.
 func openFence(ctx context.Context, kind, address string) (raiseFunc, error) {
-	if open := fences[kind]; open != nil {
-		return open(address)
-	}
 	switch kind {
 	case "redisfence":
 		return bind(redisfence.Raise, redisClient(address)), nil
@@ -44,6 +41,12 @@ func openFence(ctx context.Context, kind, address string) (raiseFunc, error) {
 	case "etcdfence":
 		client, err := clientv3.NewFromURL(address)
 		return bind(etcdfence.Raise, client), err
+	case "mongofence":
+		client, err := mongo.Connect(mongooptions.Client().ApplyURI(address))
+		if err != nil {
+			return nil, err
+		}
+		return bind(mongofence.Raise, client.Database("shop")), nil
 	case "pgxfence":
 		conn, err := pgx.Connect(ctx, address)
 		if err != nil {

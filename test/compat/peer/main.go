@@ -1,5 +1,5 @@
 // Peer is one process of a mixed-version deployment. The tests build it against
-// each release and against today's code, so build tags select the API that not all have.
+// the last release and against today's code.
 //
 // It reads one command a line, as words, and answers each with a line: "ok" and a
 // result, "held" and the owner, "stale" and the highest token, or "error" and a text.
@@ -17,15 +17,18 @@ import (
 	"github.com/interlock-go/lock"
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/fence"
+	_ "github.com/interlock-go/lock/mongodb"
+	_ "github.com/interlock-go/lock/mysql"
+	_ "github.com/interlock-go/lock/s3"
 )
 
 // commandTimeout is shorter than the default TTL, so a wait cannot succeed by expiry.
 const commandTimeout = 20 * time.Second
 
 // options are those that "try" and "acquire" accept after the name.
-var options = map[string]lock.Option{}
+var options = map[string]lock.Option{"shared": lock.Shared(), "slots": lock.Slots(2), "detachable": lock.Detachable()}
 
-// commands are those that not every release has.
+// commands are those of the other files.
 var commands = map[string]func(ctx context.Context, p *peer, args []string) (string, error){}
 
 type peer struct {

@@ -1,6 +1,6 @@
 //go:build compat
 
-package compat
+package packaging
 
 import (
 	"path/filepath"

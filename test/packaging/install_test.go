@@ -1,6 +1,6 @@
 //go:build compat
 
-package compat
+package packaging
 
 import (
 	"fmt"
@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/test/internal/checkout"
 )
 
 // published runs a command in dir as if the HEAD of repo were on the git host.
@@ -144,20 +145,20 @@ func TestInstall(t *testing.T) {
 
 	t.Run("replace with a clone", func(t *testing.T) {
 		dir := emptyModule(t)
-		useClone(t, dir, today(t))
+		checkout.UseClone(t, dir, checkout.Root(t))
 		addJob(t, dir, libraries...)
 		run(t, dir, "env", "GOPRIVATE="+module, "GOVCS=*:off", "sh", "-c", "go mod tidy && go build -o job") // needs no origin
 		runJob(t, urls["mysql"], filepath.Join(dir, "job"))
 	})
 	t.Run("go install in a clone", func(t *testing.T) {
 		bin := t.TempDir()
-		run(t, today(t).dir, "env", "GOBIN="+bin, "go", "install", "./cmd/interlock")
+		run(t, checkout.Root(t), "env", "GOBIN="+bin, "go", "install", "./cmd/interlock")
 		runCommand(t, bin, "")
 	})
 	t.Run("archive of a clone", func(t *testing.T) {
 		dist := filepath.Join(t.TempDir(), "dist")
-		run(t, today(t).dir, "env", thisPlatform, "scripts/release", dist)
-		runArchive(t, dist, run(t, today(t).dir, "git", "describe", "--tags", "--match", "v[0-9]*", "--always", "--dirty"))
+		run(t, checkout.Root(t), "env", thisPlatform, "scripts/release", dist)
+		runArchive(t, dist, run(t, checkout.Root(t), "git", "describe", "--tags", "--match", "v[0-9]*", "--always", "--dirty"))
 	})
 	t.Run("planted", func(t *testing.T) {
 		flat := filepath.Join(t.TempDir(), "flat.tar.gz")
@@ -224,19 +225,19 @@ func commitFile(t *testing.T, repo, file, content string) {
 }
 
 // checkDownloads fails if "go mod tidy" needs more modules for a user of Redis locks than for go-redis.
-func checkDownloads(t *testing.T, v version) error {
+func checkDownloads(t *testing.T, repo string) error {
 	dir := emptyModule(t)
 	downloads := func() map[string]bool {
 		run(t, dir, "go", "mod", "tidy")
 		modules := map[string]bool{}
-		for _, row := range readTable(t, filepath.Join(dir, "go.sum")) {
-			if !strings.HasSuffix(row[1], "/go.mod") {
+		for line := range strings.Lines(read(t, filepath.Join(dir, "go.sum"))) {
+			if row := strings.Fields(line); !strings.HasSuffix(row[1], "/go.mod") {
 				modules[row[0]] = true
 			}
 		}
 		return modules
 	}
-	useClone(t, dir, v)
+	checkout.UseClone(t, dir, repo)
 	addJob(t, dir, "redis", "redlock", "fence/redisfence", "fence/httpfence", "config", "leader", "locktest", "evaluate", "migrate")
 	extra := downloads()
 
@@ -252,10 +253,10 @@ func checkDownloads(t *testing.T, v version) error {
 }
 
 func TestRedisUserDownloads(t *testing.T) {
-	must(t, checkDownloads(t, today(t)))
+	must(t, checkDownloads(t, checkout.Root(t)))
 	t.Run("planted", func(t *testing.T) {
 		repo := clone(t)
 		write(t, filepath.Join(repo, "redis/planted_test.go"), `package redis; import _ "github.com/jackc/pgx/v5"`)
-		caught(t, checkDownloads(t, version{dir: repo}), "github.com/jackc/pgx/v5")
+		caught(t, checkDownloads(t, repo), "github.com/jackc/pgx/v5")
 	})
 }

@@ -1,6 +1,6 @@
 //go:build compat
 
-package compat
+package packaging
 
 import (
 	"fmt"
@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/interlock-go/lock/test/internal/checkout"
 )
 
 const (
@@ -120,7 +122,7 @@ func releaseAtSecondTry(t *testing.T, repo string) {
 
 	// The last line publishes the release, here to a new repository.
 	origin := t.TempDir()
-	run(t, origin, "git", "clone", "--bare", "--shared", "--no-tags", today(t).dir, ".")
+	run(t, origin, "git", "clone", "--bare", "--shared", "--no-tags", checkout.Root(t), ".")
 	run(t, origin, "git", "update-ref", "-d", "refs/heads/main")
 	run(t, repo, "git", "remote", "set-url", "origin", origin)
 	run(t, repo, "sh", "-c", out[strings.LastIndex(out, "\n")+1:])
