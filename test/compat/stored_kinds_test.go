@@ -81,12 +81,25 @@ func tokens(n int) kind {
 			}
 			return last
 		},
-		func(t *testing.T, d *catalog.Deployment, result string) {
-			l := openLocker(t, d.URL)
-			checkAbove(t, nextToken(t, l), result)
-			checkAbove(t, nextToken(t, l), result) // a release may have removed what the commit wrote
-		},
+		checkTokensContinue,
 	}
+}
+
+func checkTokensContinue(t *testing.T, d *catalog.Deployment, result string) {
+	l := openLocker(t, d.URL)
+	checkAbove(t, nextToken(t, l), result)
+	checkAbove(t, nextToken(t, l), result) // Release may have removed what the commit wrote
+}
+
+// secondCounter has the commit write its last token while the folder's first counter is in use.
+var secondCounter = kind{
+	"token",
+	func(t *testing.T, r *recording) string {
+		tokens(2).write(t, r)
+		first := filepath.Join(strings.TrimPrefix(r.server.URL, "file://"), "interlock-0.tokens")
+		return run(t, ".", "flock", "--nonblock", first, r.writer, "lock", r.server.URL, lockName)
+	},
+	checkTokensContinue,
 }
 
 // afterWaiter first lets a writer wait for a reader and give up, which removes the lock's file

@@ -47,6 +47,7 @@ var formats = []format{
 	{"51a609d7827b9afd32034341685fd0e4feec4ce7", "", []fixture{ // format 2
 		{"file-first-slot", "file", "", []kind{tokens(3)}},
 		{"file-second-slot", "file", "", []kind{tokens(2)}},
+		{"file-second-counter", "file", "", []kind{secondCounter}},
 		{"redis", "redis", counter, []kind{tokens(2), redisFenceByRaise}},
 	}},
 	{"48d3c978b3e8e61fb0dfb1af33951ff57dd4b4aa", "lease.go adopt.go", []fixture{ // lease records
