@@ -223,8 +223,8 @@ func (s etcdStorage) load(t *testing.T, lines []string) {
 	must(t, err)
 }
 
-// zooKeeperStorage has a line for each node: its path and data. A client cannot tell a container
-// from a persistent node, so all are loaded as persistent.
+// zooKeeperStorage has a line for each node: its path and data. It leaves out the empty
+// containers of released locks, which the server soon deletes.
 type zooKeeperStorage struct {
 	conn *zk.Conn
 	root string
@@ -235,6 +235,9 @@ func (s zooKeeperStorage) dump(t *testing.T) []string {
 	must(t, err)
 	children, _, err := s.conn.Children(s.root)
 	must(t, err)
+	if strings.HasSuffix(s.root, "~") && len(data) == 0 && len(children) == 0 {
+		return nil
+	}
 	lines := []string{joinWords(s.root, string(data))}
 	for _, child := range slices.Sorted(slices.Values(children)) {
 		lines = append(lines, zooKeeperStorage{s.conn, path.Join(s.root, child)}.dump(t)...)
