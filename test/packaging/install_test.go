@@ -224,7 +224,8 @@ func commitFile(t *testing.T, repo, file, content string) {
 	run(t, repo, "git", "commit", "-m", "Write "+file)
 }
 
-// checkDownloads fails if "go mod tidy" needs more modules for a user of Redis locks than for go-redis.
+// checkDownloads fails if "go mod tidy" needs more modules for a user of Redis locks than for go-redis,
+// x/sys and x/text.
 func checkDownloads(t *testing.T, repo string) error {
 	dir := emptyModule(t)
 	downloads := func() map[string]bool {
@@ -242,7 +243,7 @@ func checkDownloads(t *testing.T, repo string) error {
 	extra := downloads()
 
 	must(t, os.Remove(filepath.Join(dir, "imports.go")))
-	write(t, filepath.Join(dir, "main.go"), `package main; import (_ "github.com/redis/go-redis/v9"; _ "golang.org/x/sys/unix")`)
+	write(t, filepath.Join(dir, "main.go"), `package main; import (_ "github.com/redis/go-redis/v9"; _ "golang.org/x/sys/unix"; _ "golang.org/x/text/transform")`)
 	for name := range downloads() {
 		delete(extra, name)
 	}
