@@ -40,7 +40,7 @@
 //   - Kerberos: krb5-kdc and krb5-admin-server.
 //
 // "make extra" installs the others from conda-forge. After eval "$(scripts/extra-servers)",
-// make acceptance, make compat and make bench include Kubernetes, S3 and MongoDB too.
+// make acceptance and make bench include Kubernetes, S3 and MongoDB too.
 //
 // Every server listens on 127.0.0.1 only and dies with the test's process, also
 // if that is killed (on Linux; elsewhere a killed test leaves its servers). A killed test
