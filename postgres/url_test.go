@@ -83,7 +83,7 @@ func TestCAFileAndPassfile(t *testing.T) {
 		mustLock(t, openURL(t, url+withBOM(string(ca))))
 		wantOpenError(t, url+s.Certs().Cert, lock.ErrRefused, "unknown authority")
 	}
-	wantOpenError(t, url+passfile+".missing", lock.ErrRefused, "passfile: open")
+	wantOpenError(t, url+passfile+".missing", lock.ErrRefused, "passfile: no such file")
 	wantOpenError(t, url+withBOM("*:*:*:other:secret"), lock.ErrRefused, "no entry")
 	mustLock(t, openURL(t, s.URL()+"&passfile="+passfile+".missing")) // this user needs no password
 }
