@@ -31,10 +31,8 @@ func explainPassword(err error, u *URL) error {
 }
 
 // passwords returns the URL's passwords that are not empty.
-func (u *URL) passwords() (all []string) {
-	if password := u.inner().password; password != "" {
-		all = append(all, password)
-	}
+func (u *URL) passwords() []string {
+	all := u.loginPasswords()
 	for _, p := range u.inner().params {
 		if p.secret && p.value != "" && strings.Contains(strings.ToLower(p.name), "pass") {
 			all = append(all, p.value)

@@ -23,6 +23,7 @@ var spellings = urlparam.Table{
 	urlparam.Secret("sentinel_user", "sentinel_username sentinelUsername"),
 	urlparam.Secret("sentinel_password", "sentinelPassword"),
 	urlparam.Refuse("redis_sentinel sentinel_master service_name", "write sentinel=NAME"),
+	urlparam.Refuse("sentinel_fallback", "list all Sentinels as hosts, as in redis://s1,s2,s3?sentinel=NAME"),
 	urlparam.RefuseUnless("redis_cluster", "false", "write cluster=true"),
 }
 

@@ -23,6 +23,7 @@
 // # URL
 //
 //	redlock://user:password@h1:6379,h2,h3/0    the default port is 6379
+//	redlock://:first@h1,app:second@h2,:@h3     a login for each server; h3 needs none
 //	redlocks://…                               the same over TLS
 //
 // The fields of [Options] name their URL parameters. For TLS, ca, cert and key name PEM files. The

@@ -63,8 +63,9 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		}
 		return errors.Join(errs...)
 	}
-	for _, addr := range u.Addrs("6379") {
+	for i, addr := range u.Addrs("6379") {
 		options := access.Options(dialTimeout, dialTimeout)
+		options.Username, options.Password = access.Login(i)
 		options.Addrs = []string{addr}
 		options.PoolSize = cmp.Or(options.PoolSize, defaultPoolSize)
 		clients = append(clients, goredis.NewClient(options.Simple()))

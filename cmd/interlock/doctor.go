@@ -14,6 +14,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/environ"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
+	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
@@ -216,7 +217,6 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 	if err != nil {
 		return nil, err
 	}
-	all = checkup.URL(e.url)
 	s, err := open.Open(contract.WithLogger(contract.WithReadOnly(ctx), log), u)
 	if errors.Is(err, lock.ErrUnsupported) || errors.Is(err, checkup.ErrReplica) {
 		return append(all, checkup.Finding{Grave: true, What: err.Error(), Why: "locks cannot be acquired on this server", Mend: "see the store's requirements in docs/backends"}), nil
@@ -286,5 +286,5 @@ func findingText(f checkup.Finding) string {
 	case f.Grave:
 		mark = "!"
 	}
-	return fmt.Sprintf("%s %s\n    why: %s\n    fix: %s\n", mark, f.What, f.Why, f.Mend)
+	return fmt.Sprintf("%s %s\n    why: %s\n    fix: %s\n", mark, format.OneLine(f.What), format.OneLine(f.Why), format.OneLine(f.Mend))
 }

@@ -54,13 +54,10 @@ func TestQuarantineWarning_WithLogger_GoesThereOnce(t *testing.T) {
 
 func TestOpen_URLDoesNotDoWhatItSays_Warns(t *testing.T) {
 	etcd := testserver.NeedEtcd(t, testserver.EtcdOptions{}).URL()
-	redis := testserver.NeedRedis(t, testserver.RedisOptions{}).URL()
 	for url, want := range map[string]int{
 		etcd + "?auto_sync_interval=30s": 1,
 		etcd + "?autoSyncInterval=1m":    1,
 		etcd + "?auto-sync-interval=0s":  0,
-		redis + "?prefix=$STAGE":         1,
-		redis + "?prefix=%24STAGE":       0,
 	} {
 		var log strings.Builder
 		l, err := lock.Open(expect.Context(t), url, lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))

@@ -31,6 +31,7 @@ const (
 type address struct {
 	before, after string   // the parts of the URL before and after the servers
 	servers       []string // as host:port; none if proxies cannot be used
+	logins        []string // by server, with the '@'; empty for the first, and if that one's applies to all
 	why           string   // why they cannot
 }
 
@@ -59,7 +60,11 @@ func addressOf(url string) address {
 	// A valid URL has '@' only before the hosts, and '/' or '?' only after them.
 	start := max(len(u.Scheme+"://"), strings.IndexByte(url, '@')+1)
 	end := start + strings.IndexAny(url[start:]+"/", "/?")
-	return address{before: url[:start], after: url[end:], servers: u.Addrs(ports[u.Scheme])}
+	a := address{before: url[:start], after: url[end:], servers: u.Addrs(ports[u.Scheme])}
+	for server := range strings.SplitSeq(url[start:end], ",") {
+		a.logins = append(a.logins, server[:strings.IndexByte(server, '@')+1])
+	}
+	return a
 }
 
 // localAPIServer matches an address whose certificate also fits a proxy.
@@ -161,6 +166,9 @@ func (a address) through() (url string, proxies []*faultproxy.Proxy, err error) 
 			return "", nil, err
 		}
 		proxies, addrs = append(proxies, p), append(addrs, p.Addr())
+	}
+	for i, login := range a.logins {
+		addrs[i] = login + addrs[i]
 	}
 	return a.before + strings.Join(addrs, ",") + a.after, proxies, nil
 }

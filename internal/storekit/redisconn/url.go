@@ -24,6 +24,7 @@ const maxPoolSize = 10_000
 // Access is what a URL says about how to connect to its servers.
 type Access struct {
 	User, Password string
+	ownLogins      map[int]credentials // of the hosts whose login is not the first one's
 	DB, PoolSize   int
 	TLS            *tls.Config     // nil without TLS
 	hosts          []string        // of the URL, with TLS
@@ -31,6 +32,16 @@ type Access struct {
 	Unix           bool            // the address is the path of a Unix socket
 	tuning         goredis.Options // as parsed by go-redis; Options picks the safe fields
 	dialer         *dialer.Dialer  // see OpenDialer
+}
+
+type credentials struct{ user, password string }
+
+// Login returns the user and password for the URL's host i.
+func (a *Access) Login(i int) (user, password string) {
+	if l, ok := a.ownLogins[i]; ok {
+		return l.user, l.password
+	}
+	return a.User, a.Password
 }
 
 // ParseAccess reads the URL's user and path, the parameters ca, cert and key, and those of
@@ -61,22 +72,37 @@ func ParseAccess(u *driver.URL, secure string) Access {
 		}
 	}
 	a.configureVerification(u, s)
-	if a.User != "" && a.Password == "" {
-		u.Mistake("user without a password: write %s://user:password@host, or :password@host for the default user", u.Scheme)
-	}
 	return a
 }
 
-// parseCredentials reads the server's user and password. With master_name, go-redis takes the
-// part before the @ for the Sentinels'.
+// parseCredentials reads the servers' logins.
 func (a *Access) parseCredentials(u *driver.URL, s urlparam.Settings) {
+	first := readLogin(u, s, 0)
+	a.User, a.Password = first.user, first.password
+	for i := 1; i < len(u.Hosts); i++ {
+		if l := readLogin(u, s, i); l != first {
+			if a.ownLogins == nil {
+				a.ownLogins = make(map[int]credentials)
+			}
+			a.ownLogins[i] = l
+		}
+	}
+}
+
+// readLogin reads the login for host i. With master_name, go-redis takes the part before the @ for
+// the Sentinels'.
+func readLogin(u *driver.URL, s urlparam.Settings, i int) (l credentials) {
 	if !u.Has("master_name") {
-		a.User = u.User
-		a.Password, _ = u.Password()
+		l.user, l.password = u.Login(i)
 	}
 	if s.Has("username") || s.Has("password") {
-		a.User, a.Password = Merge(u, s.Name("username"), a.User), Merge(u, s.Name("password"), a.Password)
+		l.user = Merge(u, s.Name("username"), l.user)
+		l.password = Merge(u, s.Name("password"), l.password)
 	}
+	if l.user != "" && l.password == "" {
+		u.Mistake("user without a password: write %s://user:password@host, or :password@host for the default user", u.Scheme)
+	}
+	return l
 }
 
 // Merge returns a credential that the URL has before the @, or as a parameter.

@@ -25,7 +25,7 @@ func TestStrayParameter_KnowsTheDocumentedOnes(t *testing.T) {
 		for row := range strings.Lines(strings.Join(tables.FindAllString(string(text), -1), "")) {
 			for _, m := range names.FindAllStringSubmatch(strings.Split(row, "|")[1], -1) {
 				if StrayParameter([]string{m[1] + "=x"}) == "" {
-					t.Errorf("urlparam.IsKnown lacks %s of %s", m[1], page)
+					t.Errorf("urltypo.IsParameter lacks %s of %s", m[1], page)
 				}
 			}
 		}

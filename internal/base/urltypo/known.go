@@ -1,25 +1,35 @@
-package urlparam
+package urltypo
 
 import (
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
-// IsKnown reports whether name is a parameter of some store's URL, or a usual one of its clients.
-func IsKnown(name string) bool {
-	return slices.Contains(settings.ParamNames(), name) || knownNames().MatchString(name)
+// selectors are the parameters whose text selects the locks, in all spellings of our stores, and in
+// those that other stores are likely to have.
+var selectors = strings.Fields(`prefix lockprefix table collection database dbname namespace ns
+	sentinel mastername masterset sentinelmasterid
+	endpoint endpointurl endpointoverride awsendpoint awsendpointurl s3endpoint fss3aendpoint server
+	keyprefix bucket keyspace chroot folder directory dir path`)
+
+var withoutSeparators = strings.NewReplacer("_", "", "-", "", ".", "")
+
+func selectsLocks(name string) bool {
+	return slices.Contains(selectors, withoutSeparators.Replace(strings.ToLower(name)))
 }
+
+// IsParameter reports whether name is a parameter of some store's URL, or a usual one of its clients.
+func IsParameter(name string) bool { return knownNames().MatchString(name) }
 
 var knownNames = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
+		ttl grace max_hold min_hold owner token_base renew
 		prefix ca cert key
-		acl tick sasl keytab ccache krb5_conf server_principal leading_slash table context kubeconfig server
+		acl tick sasl keytab ccache krb5_conf server_principal leading_slash table namespace database context kubeconfig server
 		addr client_name cluster db eviction fencing master_name max_retries max_ttl protocol quarantine
-		raw_keys replicas sentinel\w* skip_verify user username password
+		abortConnect raw_keys replicas sentinel\w* skip_verify user username password
 		application_name channel_binding connection_limit dbname default_query_exec_mode
 		default_transaction_read_only gssencmode host hostaddr keepalives\w* lock_max_waiters lock_prefix
 		options passfile pgbouncer port require_auth requirepeer role schema search_path service servicefile
