@@ -24,7 +24,7 @@
 //
 // # URL
 //
-//	kubernetes://namespace    default: that of the pod, or of the kubeconfig's context
+//	kubernetes://namespace    default: that of the pod, or else of the kubeconfig's context
 //
 //	prefix=interlock          see Options.Prefix
 //	kubeconfig=PATH           default: $KUBECONFIG, ~/.kube/config, or the pod's service account

@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/urltypo"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -96,12 +97,13 @@ func loadConfig(kubeconfig string, overrides *clientcmd.ConfigOverrides) (config
 	}
 	// Not loader.ClientConfig, which takes the pod's cluster for an empty file, and not for a server.
 	config, err = clientcmd.NewNonInteractiveClientConfig(raw, overrides.CurrentContext, overrides, rules).ClientConfig()
-	server := overrides.ClusterInfo.Server
+	server, inPod := overrides.ClusterInfo.Server, false
 	onlyServer := err == nil && raw.CurrentContext == "" && overrides.CurrentContext == "" && rest.IsConfigTransportTLS(*config) // http:// gets no token
 	if kubeconfig == "" && (onlyServer || clientcmd.IsEmptyConfig(err)) {
 		if pod, podErr := podConfig(); podErr == nil {
 			pod.Host = cmp.Or(server, pod.Host)
 			config, err = pod, nil
+			inPod = true
 		} else if !errors.Is(podErr, rest.ErrNotInCluster) && !errors.Is(podErr, os.ErrNotExist) {
 			return nil, "", fmt.Errorf("the pod's service account: %w", podErr)
 		}
@@ -114,6 +116,16 @@ func loadConfig(kubeconfig string, overrides *clientcmd.ConfigOverrides) (config
 	case err != nil:
 		return nil, "", fmt.Errorf("kubeconfig: %w", err)
 	}
-	namespace, _, err = loader.Namespace()
+	namespace, inURL, err := loader.Namespace()
+	current := raw.Contexts[cmp.Or(overrides.CurrentContext, raw.CurrentContext)]
+	inContext := current != nil && current.Namespace != ""
+	isNamed := inURL || inContext || inPod
+	if namespace == "default" && !isNamed {
+		return nil, "", errNoNamespace
+	}
 	return config, namespace, err
 }
+
+// errNoNamespace keeps an operator's command from locking in "default" while the pods lock in their namespace.
+var errNoNamespace = errors.New("neither the URL nor the kubeconfig's context has a namespace, and each namespace has its own locks: " +
+	"add that of your pods, as in kubernetes://shop; " + urltypo.KeepLocks("write kubernetes://default"))

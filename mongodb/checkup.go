@@ -81,7 +81,6 @@ func (c *collection) checkIndexes(ctx context.Context) (exists, expires bool, er
 
 // Checkup checks the servers and the collection for "interlock doctor". It changes nothing.
 func (s *store) Checkup(ctx context.Context) (all []checkup.Finding, err error) {
-	all = append(all, s.urlFindings...)
 	c := s.collection
 	exists, expires, err := c.checkIndexes(ctx)
 	if err == nil {

@@ -27,6 +27,7 @@
 //
 // A URL may also have the options of MongoDB's driver, such as replicaSet, authSource and tls, and
 // the parameters of [lock.Open], such as ttl. The TTL is from 1 s to 30 days.
+// An option for TLS, such as tlsInsecure, turns it on unless the URL has tls=false.
 // Proxies, SSH tunnels and revocation lists are refused. tlsAllowInvalidHostnames also turns OCSP
 // off, and a client certificate whose key has a password is read only once.
 //

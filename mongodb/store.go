@@ -16,7 +16,6 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -29,17 +28,13 @@ const (
 // store is the lease store on a collection, with its checks for "interlock doctor".
 type store struct {
 	*lease.Store
-	collection  *collection
-	urlFindings []checkup.Finding
+	collection *collection
 }
 
 var (
 	_ contract.Pipelined = (*store)(nil)
 	_ contract.Limited   = (*store)(nil)
 )
-
-// Warnings implements [driver.Warner].
-func (s *store) Warnings() []string { return checkup.Warnings(s.urlFindings) }
 
 // MaxCalls returns how many calls may be under way when the round trip is long. Each needs a connection.
 func (*store) MaxCalls() int { return 16 }
@@ -58,7 +53,7 @@ func (o Options) check(database string) error {
 }
 
 // newStore owns conn, and closes it after an error.
-func newStore(ctx context.Context, conn *conn, database string, o Options, urlFindings ...checkup.Finding) (driver.Store, error) {
+func newStore(ctx context.Context, conn *conn, database string, o Options) (driver.Store, error) {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	plain := options.Database().SetRegistry(bson.NewRegistry()).SetBSONOptions(new(options.BSONOptions))
@@ -67,7 +62,7 @@ func newStore(ctx context.Context, conn *conn, database string, o Options, urlFi
 		return nil, errors.Join(err, c.Close())
 	}
 	c.opened = true
-	return &store{collection: c, urlFindings: urlFindings, Store: lease.New(c, lease.Config{
+	return &store{collection: c, Store: lease.New(c, lease.Config{
 		Traits: driver.Traits{Guarantees: c.server.guarantees(conn.direct), Slack: 5 * time.Millisecond, Calls: 4},
 		Prefix: o.Prefix, Location: c.namespace(), Resolution: time.Millisecond, Batch: 64, MaxRecordSize: 1 << 20,
 	})}, nil

@@ -15,7 +15,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
@@ -36,7 +35,6 @@ type settings struct {
 	query    []string    // name=value
 	files    *tls.Config // nil if the URL names no CA and no certificate
 	anyHost  bool        // the certificate may have another name
-	findings []checkup.Finding
 
 	srvMaxHosts int
 	srvService  string
@@ -56,7 +54,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newStore(ctx, c, s.database, s.Options, s.findings...)
+	return newStore(ctx, c, s.database, s.Options)
 }
 
 // pass gives the driver an option.
@@ -143,14 +141,9 @@ func (s *settings) readVerification(u *driver.URL, spelled urlparam.Settings) {
 		}
 	}
 	stated := spelled.Has("tls") || u.Scheme != "mongodb" || s.files != nil || spelled.Has("tlsCertificateKeyFile")
-	for _, setting := range []string{all, chain, host} {
-		// Some drivers turn TLS on for these. The two standard switches leave it off, as in Go's driver.
-		standard := setting != host && strings.EqualFold(spelled.Name(setting), setting)
-		if spelled.Has(setting) && !stated && !standard {
-			u.Mistake("parameter %q requires TLS: add tls=true", spelled.Name(setting))
-		} else if spelled.Has(setting) && !stated {
-			s.findings = checkup.WeakTLS(setting+" alone leaves TLS off, unlike in some other drivers", "add tls=true")
-		}
+	checks := []string{all, chain, host, "tlsDisableOCSPEndpointCheck", "tlsDisableCertificateRevocationCheck"}
+	if !stated && slices.ContainsFunc(checks, spelled.Has) { // as in the drivers for PHP and Python, but not in Go's
+		s.pass("tls", "true")
 	}
 }
 

@@ -35,15 +35,13 @@ func TestURL_SecurityThatCannotBeHonoured_IsRefused(t *testing.T) {
 	for query, want := range map[string]string{
 		"tls=true&tlsInsecure=false&tlsAllowInvalidCertificates=true": "turns off a check",
 		"tls=true&tlsInsecure=true&tlsAllowInvalidHostnames=false":    "turns off a check",
-		"tlsAllowInvalidHostnames=true":                               "tls=true",
-		"sslValidate=true":                                            "tls=true",
-		"ssl=true&tls=false":                                          "conflicts",
-		"w=majority;ssl=true":                                         "separate parameters",
-		"tlsCRLFile=a":                                                "revocation",
-		"3t.ssh=true":                                                 "tunnel",
-		"3t.rootCAPath=a":                                             "tlsCAFile",
-		"proxyPassword=S3CR3T":                                        "tunnel",
-		"sslPEMKeyFile=a&ssl_keyfile=b":                               "only one certificate",
+		"ssl=true&tls=false":            "conflicts",
+		"w=majority;ssl=true":           "separate parameters",
+		"tlsCRLFile=a":                  "revocation",
+		"3t.ssh=true":                   "tunnel",
+		"3t.rootCAPath=a":               "tlsCAFile",
+		"proxyPassword=S3CR3T":          "tunnel",
+		"sslPEMKeyFile=a&ssl_keyfile=b": "only one certificate",
 	} {
 		_, _, err := parse(expect.Context(t), "mongodb://127.0.0.1:1/?"+query)
 		if !errors.Is(err, lock.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), expect.Secret) {

@@ -27,8 +27,7 @@ const tableConns = 8
 // openTable opens the store of package sqltable.
 func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	o := leasetable.ReadURL(u)
-	config, findings := configFromURL(u)
-	config = lockConfig(config)
+	config := lockConfig(configFromURL(u))
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
@@ -43,7 +42,7 @@ func openTable(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	urltls.LoadSystemCAs(ctx, tlsConfigOf(config))
 	d := attachDialer(config, nil)
 	return leasetable.Open(ctx, leasetable.Source{
-		Size: tableConns, Dialer: d, Close: d.Close, Permanent: isPermanent, URLFindings: findings,
+		Size: tableConns, Dialer: d, Close: d.Close, Permanent: isPermanent,
 		Connect:   func(ctx context.Context) (leasetable.Conn, error) { return connectTable(ctx, d, config) },
 		OpenError: func(err error) error { return errclass.Classify(err, isSetupMistake) },
 	}, leasetable.MySQL, o)

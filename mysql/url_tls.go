@@ -10,7 +10,6 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -92,12 +91,27 @@ func applySSLSwitches(u *driver.URL, s urlparam.Settings, config *client.Config,
 	if least == sslRequired && most > least { // clients disagree on the default
 		u.Mistake("parameter %q does not say whether to verify the server: add ssl-mode=VERIFY_IDENTITY (VERIFY_CA accepts any name, and REQUIRED any certificate)", name)
 	}
+	// MariaDB's JDBC driver checks the host name. Without a CA, so must all: anybody can get a public certificate.
+	needsName := strings.EqualFold(s.Name("ssl_verify_cert"), "trustServerCertificate") || !s.Has("ca") && !s.Has("cert")
+	if least == sslVerifyCA && needsName {
+		return most
+	}
 	return least
 }
 
-// configureTLS returns the mode that it has set.
-func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) sslMode {
+// impliesTLS reports whether a URL without a mode has a switch beside which MySQL's JDBC driver or the
+// mysql command prefers TLS.
+func impliesTLS(s urlparam.Settings, config *client.Config) bool {
+	hasFiles := slices.ContainsFunc([]string{"ca", "cert", "key"}, s.Has) // some clients then require it
+	hasSwitch := slices.ContainsFunc([]string{"ssl_verify_cert", "ssl_verify_identity", "requireSSL"}, s.Has)
+	return hasSwitch && !hasFiles && config.TLSConfig == "" && config.Net != "unix"
+}
+
+func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
 	mode := applySSLSwitches(u, s, config, parseSSLMode(u, s, config))
+	if mode == sslUnset && impliesTLS(s, config) {
+		mode = sslPreferred
+	}
 	ca, cert, key := s.Name("ca"), s.Name("cert"), s.Name("key")
 	if cert == "sslcert" && !s.Has("key") && !s.Has("ca") { // Prisma's name for the CA
 		ca, cert = cert, "cert"
@@ -109,7 +123,7 @@ func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) ssl
 		if s.Has("tls-version") && mode != sslDisabled {
 			u.Mistake("parameter %q requires TLS: use mysqls://, or set ssl-mode", s.Name("tls-version"))
 		}
-		return mode
+		return
 	}
 	config.TLS = urltls.Files(u, ca, cert, key)
 	limitTLSVersions(u, s, config.TLS)
@@ -118,29 +132,14 @@ func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) ssl
 		config.TLS.ServerName = "localhost"
 	}
 	if mode == sslVerifyIdentity {
-		return mode
+		return
 	}
 	config.TLS.InsecureSkipVerify = true
-	if mode == sslVerifyCA || config.TLS.RootCAs != nil { // a CA is never ignored
+	if config.TLS.RootCAs != nil { // a CA is never ignored
 		urltls.VerifyChainOnly(config.TLS)
+	} else if mode == sslVerifyCA { // the mysql command refuses that too
+		u.Mistake("verifying only the CA, without naming one, would accept any public certificate: add ca=FILE, or use ssl-mode=VERIFY_IDENTITY")
 	}
-	return mode
-}
-
-// tlsFindings returns where config protects less than its URL would in other clients.
-func tlsFindings(s urlparam.Settings, config *client.Config, mode sslMode) []checkup.Finding {
-	name := s.Name("ssl_verify_cert")
-	switch {
-	case mode == sslUnset && config.TLSConfig == "" && config.Net != "unix" && s.Has("ssl_verify_cert"):
-		return checkup.WeakTLS(name+" alone leaves TLS off, while other clients prefer it", writeSSLMode)
-	case mode != sslVerifyCA:
-	case config.TLS.RootCAs == nil:
-		return checkup.WeakTLS("verifying only the CA, without naming one, accepts any public certificate", "add ca=FILE, or use ssl-mode=VERIFY_IDENTITY")
-	case strings.EqualFold(name, "trustServerCertificate") && !s.Has("ssl-mode") && !s.Has("ssl_verify_identity"):
-		return checkup.WeakTLS(name+"=false does not verify the server's host name, unlike in MariaDB's JDBC driver",
-			"add ssl-mode=VERIFY_IDENTITY")
-	}
-	return nil
 }
 
 func limitTLSVersions(u *driver.URL, s urlparam.Settings, config *tls.Config) {

@@ -19,7 +19,7 @@ var _ checkup.Patient = (*store)(nil)
 
 // Checkup implements [checkup.Patient].
 func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	all := findingList(slices.Clone(st.urlFindings))
+	var all findingList
 	var proxy pgpool
 	err := st.withConn(ctx, func(c *pgconn.PgConn) error {
 		trip, err := checkup.Trip(func() error { _, err := pgconnect.Query(ctx, c, "SELECT 1"); return err })

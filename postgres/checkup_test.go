@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -32,22 +31,6 @@ func TestCheckupFindsTwoPrimaries(t *testing.T) {
 		must(t, err)
 		if text := fmt.Sprint(found); strings.Contains(text, "separate primaries") != want || strings.Contains(text, "could not") {
 			t.Errorf("two primaries: %v; findings: %v", want, found)
-		}
-	}
-}
-
-// Each database has its own locks, so the database should not depend on the user's name.
-func TestURLWithoutDatabaseWarns(t *testing.T) {
-	t.Setenv("PGDATABASE", "")
-	s := databaseFor(t)
-	for path, want := range map[string]bool{"": true, "/": true, "/postgres": false} {
-		var log lines
-		l := openURL(t, "postgres://postgres@"+s.Addr()+path+"?sslmode=disable", lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))
-		_, err := l.Acquire(expect.Context(t), t.Name())
-		must(t, err)
-		must(t, l.Close())
-		if strings.Contains(log.String(), "no database") != want {
-			t.Errorf("with the path %q the log has %q", path, log.String())
 		}
 	}
 }

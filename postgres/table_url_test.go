@@ -36,18 +36,18 @@ func lockOnce(t *testing.T, url string) (string, error) {
 	return log.String(), err
 }
 
-func TestTable_IgnoredSchema_IsANote(t *testing.T) {
+func TestTable_IgnoredSchema_IsRefused(t *testing.T) {
 	t.Parallel()
 	url := asTable(databaseFor(t).URL())
-	for query, noted := range map[string]bool{
+	for query, refused := range map[string]bool{
 		"search_path=a,public": true, "schema=a": true, "currentSchema=a": true, "options=-c%20search_path%3Da": true, "options=--search-path=a": true,
 		"": false, "schema=public": false, "search_path=%22$user%22,%20public,a": false,
 		"schema=a&prefix=a": false, "schema=a&table=public.interlock_lease": false,
 	} {
 		log, err := lockOnce(t, url+"&"+query)
-		must(t, err)
-		if strings.Contains(log, "add table=public.interlock_lease") != noted || strings.Contains(log, "WARN") {
-			t.Errorf("%s: the log has %q", query, log)
+		advised := errors.Is(err, lock.ErrInvalid) && strings.Contains(err.Error(), "add table=public.interlock_lease")
+		if advised != refused || !refused && err != nil || log != "" {
+			t.Errorf("%s: got %v, and the log %q", query, err, log)
 		}
 	}
 }

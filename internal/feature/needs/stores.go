@@ -149,6 +149,13 @@ func (g *Group) advise(current *Capabilities, entries ...*Entry) error {
 	return errors.New(advice)
 }
 
+// makeDurable has the remedy for the stores whose tokens are volatile only because of a server's setting.
+var makeDurable = map[string]string{
+	"postgres":       "turn on the server's fsync, which is off, as in the containers of many tests",
+	"postgres+table": "turn on the server's fsync, which the containers of many tests turn off, or make an UNLOGGED table LOGGED",
+	"mysql+table":    "correct the setting that interlock doctor reports, such as innodb_flush_log_at_trx_commit",
+}
+
 // adviseOnFencing names all that e must change to accept the tokens of its current store, and the
 // risk. It returns nil if they are strong enough, or if the store cannot give any.
 func adviseOnFencing(current *Capabilities, e *Entry) error {
@@ -158,6 +165,12 @@ func adviseOnFencing(current *Capabilities, e *Entry) error {
 	}
 	var changes []string
 	backend := current.stores()[0].Backend
+	if remedy := makeDurable[backend]; level == driver.FencingVolatile && remedy != "" {
+		if e.Fencing > driver.FencingDurable {
+			remedy += `, and set "fencing: durable" in the entry`
+		}
+		return fmt.Errorf(`to stay on %s, %s; in a test, "fencing: volatile" accepts the server as it is`, backend, remedy)
+	}
 	if level == driver.FencingNone {
 		if backend != "redis" && backend != "redlock" {
 			return nil

@@ -9,24 +9,17 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ulid"
-	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/feature/private"
 )
 
 // This file has what a pair does only for Lockers that it opened itself, and nobody else uses.
 
-// Warnings returns those of the owned stores, whose Lockers have no Logger.
-func (s *Store) Warnings() []string { return messages(s, driver.Warner.Warnings) }
-
-// Notes implements [contract.Noter] in the same way.
-func (s *Store) Notes() []string { return messages(s, contract.Noter.Notes) }
-
-// messages returns the messages of the owned stores that are a T, each after its store's name.
-func messages[T any](s *Store, of func(T) []string) []string {
+// Warnings returns those of the owned stores, whose Lockers have no Logger, each after its store's name.
+func (s *Store) Warnings() []string {
 	var all []string
 	for i := range s.sides {
-		if store, ok := s.sides[i].store.(T); ok && s.owned {
-			for _, message := range of(store) {
+		if store, ok := s.sides[i].store.(driver.Warner); ok && s.owned {
+			for _, message := range store.Warnings() {
 				all = append(all, s.sideName(i)+": "+message)
 			}
 		}

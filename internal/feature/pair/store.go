@@ -50,7 +50,6 @@ type locks struct {
 var (
 	_ contract.Pair          = (*Store)(nil)
 	_ contract.DialReporter  = (*Store)(nil)
-	_ contract.Noter         = (*Store)(nil)
 	_ contract.LabelReporter = (*locks)(nil)
 	_ private.TwoStores      = (*Store)(nil)
 	_ driver.Recorder        = (*Store)(nil)

@@ -6,25 +6,18 @@ import (
 	"slices"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
-var (
-	_ checkup.Patient = (*Store)(nil)
-	_ contract.Noter  = (*Store)(nil)
-)
+var _ checkup.Patient = (*Store)(nil)
 
 // Warnings implements [driver.Warner].
 func (s *Store) Warnings() []string { return checkup.Warnings(s.table.pool.URLFindings) }
 
-// Notes implements [contract.Noter].
-func (s *Store) Notes() []string { return checkup.Notes(s.table.pool.URLNotes) }
-
 // Checkup checks the server and the table for "interlock doctor". It changes nothing.
 func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	t := s.table
-	all := slices.Concat(t.pool.URLFindings, t.pool.URLNotes)
+	all := slices.Clone(t.pool.URLFindings)
 	switch {
 	case t.readOnly:
 		all = append(all, checkup.Finding{Grave: true, What: "the server is read-only or a replica", Why: "locks cannot be acquired", Mend: "point the URL at the primary"})

@@ -31,8 +31,6 @@ type Source struct {
 	Size int
 	// URLFindings go to the log at the start, and to "interlock doctor".
 	URLFindings []checkup.Finding
-	// URLNotes are like URLFindings, but are logged at level Info.
-	URLNotes []checkup.Finding
 	// MustExist makes Open return ErrNoTable instead of creating the table, or inspecting a missing one.
 	MustExist bool
 

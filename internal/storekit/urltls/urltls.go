@@ -47,12 +47,12 @@ func Files(u *driver.URL, caParam, certParam, keyParam string) *tls.Config {
 	if (cert == "") != (key == "") {
 		u.Mistake("%s and %s go together", certParam, keyParam)
 	} else if cert != "" {
-		pair, err := loadKeyPair(cert, key)
+		pair, err := LoadKeyPair(cert, key)
 		if err != nil {
 			u.Mistake("parameters %q and %q: %w", certParam, keyParam, err)
 		}
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			if renewed, err := loadKeyPair(cert, key); err == nil { // else somebody may be writing the files
+			if renewed, err := LoadKeyPair(cert, key); err == nil { // else somebody may be writing the files
 				return &renewed, nil
 			}
 			return &pair, nil
@@ -79,7 +79,8 @@ func VerifyChainOnly(config *tls.Config) {
 	}
 }
 
-func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+// LoadKeyPair reads a client's certificate and its key with [ReadFile].
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, certErr := ReadFile(certFile)
 	key, keyErr := ReadFile(keyFile)
 	if err := cmp.Or(certErr, keyErr); err != nil {

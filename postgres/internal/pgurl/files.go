@@ -78,7 +78,7 @@ func (s *Settings) lookUpPassword(config *pgconn.Config) (string, error) {
 		return "", err
 	}
 	find := func(host string) string {
-		return file.FindPassword(host, strconv.Itoa(int(config.Port)), cmp.Or(config.Database, config.User), config.User)
+		return file.FindPassword(host, strconv.Itoa(int(config.Port)), config.Database, config.User)
 	}
 	password := find(config.Host)
 	if network, _ := pgconn.NetworkAddress(config.Host, 0); network == "unix" {

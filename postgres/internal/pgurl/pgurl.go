@@ -7,6 +7,7 @@ package pgurl
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,7 +20,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/urltypo"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
 // Settings are the connection settings of a URL.
@@ -29,7 +32,6 @@ type Settings struct {
 	role, schema   string              // for the lock table
 	hostAddrs      map[string][]string // libpq's hostaddr, by host
 	minTLS, maxTLS uint16
-	onlySSLTrue    bool // the URL has ssl=true, and does not say how far to verify
 }
 
 // Read reads the address and the connection parameters of u, and leaves unknown parameters
@@ -113,6 +115,10 @@ func (s *Settings) readAddress(u *driver.URL) {
 	}
 }
 
+// errNoDatabase keeps two logins from locking in two databases.
+var errNoDatabase = errors.New("no database, so the server would choose one by the user's name, and each database has its own locks: " +
+	"add it, as in host:5432/shop; " + urltypo.KeepLocks("add the user's name as the database"))
+
 // Config returns the configuration for one connection. It reads the certificate and password
 // files each time, since they may be rotated. Errors contain no secret.
 func (s *Settings) Config() (*pgconn.Config, error) {
@@ -122,16 +128,24 @@ func (s *Settings) Config() (*pgconn.Config, error) {
 			keywords[name] = "" // read here instead, with a size limit and without a BOM
 		}
 	}
+	var pairs []tls.Certificate
+	if pair, err := urltls.LoadKeyPair(s.path("sslcert"), s.path("sslkey")); err == nil { // else pgx decrypts the key, or fails
+		pairs = append(pairs, pair)
+		keywords["sslcert"], keywords["sslkey"] = "", ""
+	}
 	config, err := s.parse(keywords)
 	if err == nil && s.path("sslrootcert") != "" && requiresUnverifiedTLS(config) {
 		keywords["sslmode"] = "verify-ca" // what sslmode=require means beside a CA file
 		config, err = s.parse(keywords)
 	}
 	if err == nil {
-		err = s.configureTLS(config)
+		err = s.configureTLS(config, pairs)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if config.Database == "" {
+		return nil, errNoDatabase
 	}
 	if config.Password = cmp.Or(s.password, config.Password); config.Password == "" {
 		config.Password, _ = s.lookUpPassword(config) // see PassfileError

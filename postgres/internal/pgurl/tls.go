@@ -18,7 +18,6 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/boolean"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -55,8 +54,14 @@ func (s *Settings) readTLS(u *driver.URL) {
 		strongest = max(strongest, level)
 	}
 	raise("sslmode", s.keywords["sslmode"])
-	on, _ := boolean.Parse(optional(u, "ssl"))
-	s.onlySSLTrue = on && strongest < slices.Index(sslModes, "require") && !u.Has("sslaccept")
+	saysHowFar := strongest >= slices.Index(sslModes, "require") || u.Has("sslaccept")
+	switch on, _ := boolean.Parse(optional(u, "ssl")); {
+	case saysHowFar:
+	case on: // as in JDBC and node-postgres
+		raise("ssl", "verify-full")
+	case u.Has("ssl") && optional(u, "ssl") == "": // JDBC takes that for true, and others for false
+		u.Mistake(`parameter "ssl" is empty: write sslmode=verify-full, or sslmode=disable`)
+	}
 	raise("ssl", optional(u, "ssl"))
 	if u.Has("requiressl") && u.Bool("requiressl", false) {
 		raise("requiressl", "require")
@@ -69,24 +74,6 @@ func (s *Settings) readTLS(u *driver.URL) {
 	}
 	s.minTLS = tlsVersions[choice("ssl_min_protocol_version", slices.Sorted(maps.Keys(tlsVersions))...)]
 	s.maxTLS = tlsVersions[choice("ssl_max_protocol_version", "TLSv1.2", "TLSv1.3")]
-}
-
-// Findings returns where config, which is from s, protects less than the URL would in other clients.
-func (s *Settings) Findings(config *pgconn.Config) []checkup.Finding {
-	all, _ := tlsConfigs(config)
-	switch {
-	case len(all) == 0 || !all[0].InsecureSkipVerify:
-	case s.onlySSLTrue && all[0].RootCAs == nil:
-		return checkup.WeakTLS("ssl=true does not verify the server's certificate, unlike in JDBC",
-			"add sslmode=verify-full, and sslrootcert=FILE for a private CA")
-	case s.onlySSLTrue:
-		return checkup.WeakTLS("ssl=true does not verify the server's host name, unlike in JDBC",
-			"add sslmode=verify-full")
-	case s.keywords["sslmode"] == "verify-ca" && all[0].RootCAs == nil:
-		return checkup.WeakTLS("sslmode=verify-ca without sslrootcert accepts any public certificate, unlike in libpq",
-			"add sslrootcert=FILE, or use sslmode=verify-full")
-	}
-	return nil
 }
 
 // tlsConfigs returns the TLS configurations of all TCP attempts, and whether one has none.
@@ -107,7 +94,7 @@ func requiresUnverifiedTLS(config *pgconn.Config) bool {
 	return !plaintext && len(all) > 0 && all[0].InsecureSkipVerify && all[0].VerifyPeerCertificate == nil
 }
 
-func (s *Settings) configureTLS(config *pgconn.Config) error {
+func (s *Settings) configureTLS(config *pgconn.Config, pairs []tls.Certificate) error {
 	all, plaintext := tlsConfigs(config)
 	if len(all) == 0 {
 		return nil
@@ -122,8 +109,12 @@ func (s *Settings) configureTLS(config *pgconn.Config) error {
 			return errors.New("sslrootcert: file contains no PEM certificate")
 		}
 	}
+	if verifiesOnlyCA := all[0].VerifyPeerCertificate != nil; verifiesOnlyCA && roots == nil { // libpq refuses that too
+		return errors.New("sslmode=verify-ca without sslrootcert would accept any public certificate: add sslrootcert=FILE, or use sslmode=verify-full")
+	}
 	for _, c := range all {
 		c.RootCAs, c.MinVersion, c.MaxVersion = roots, max(s.minTLS, tls.VersionTLS12), s.maxTLS
+		c.Certificates = append(c.Certificates, pairs...)
 	}
 	if plaintext && s.keywords["sslrootcert"] != "" {
 		verifyOptionalTLS(config, all)

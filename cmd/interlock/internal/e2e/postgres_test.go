@@ -39,15 +39,9 @@ func TestPostgresCutConnection(t *testing.T) {
 	}
 }
 
-func TestPostgresTable_IgnoredSchema_IsOnlyANote(t *testing.T) {
-	url := strings.Replace(testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true}).URL(), "://", "+table://", 1) + "&search_path=tenant"
-	for args, notes := range map[string]int{"n -- true": 1, "--second-url " + fileURL(t) + " n -- true": 1, "-q n -- true": 0} {
-		out, errOut, code := look(t, append([]string{"run", "--url", url}, strings.Fields(args)...)...)
-		if code != 0 || strings.Count(errOut, "note: ") != notes || strings.Count(out+errOut, "\n") != notes {
-			t.Errorf("%s: exit code %d: %s%s", args, code, out, errOut)
-		}
-	}
-	if out, errOut, code := look(t, "doctor", url); code != 0 || errOut != "" || !strings.Contains(out, "add table=public.interlock_lease") {
-		t.Errorf("doctor: exit code %d: %s%s", code, out, errOut)
+func TestPostgresTable_IgnoredSchema_IsRefused(t *testing.T) {
+	const url = "postgres+table://app@127.0.0.1:1/shop?search_path=tenant"
+	if out, errOut, code := look(t, "run", "--url", url, "n", "--", "true"); code != exitcode.Misuse || !strings.Contains(errOut, "add table=public.interlock_lease") {
+		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
 }
