@@ -54,6 +54,7 @@ func TestLoad_OtherVariables_AreInserted(t *testing.T) {
 	for _, c := range []struct{ typed, value, want string }{
 		{"redis://:${VALUE}@h?owner=${VALUE}&sentinel_password=${file:value}", odd, "redis://:" + encoded + "@h?owner=" + encoded + "&sentinel_password=" + encoded},
 		{"redis://h?prefix=${VALUE}%22", "my bücher", "redis://h?prefix=my%20b%C3%BCcher%22"},
+		{"redis://h?prefix=${VALUE}", "a&b=%41", "redis://h?prefix=a%26b%3D%2541"},
 		{"etcd://h/${VALUE}", "shop \r", "etcd://h/shop"},
 		{"etcd://h/${VALUE}", "a%3B?ttl=5s", "etcd://h/a%3B?ttl=5s"},
 	} {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var keepLocks = regexp.MustCompile(`to keep today's locks, write (".+") as (\S+)$`)
+var keepLocks = regexp.MustCompile(`to keep today's locks, write (".+"|'"') as (\S+)$`)
 
 // typos are values with the text that their error must show.
 var typos = map[string]string{
@@ -20,7 +20,7 @@ var typos = map[string]string{
 	"shop?ttl=15s": "?ttl=", "shop?": `"?"`, "shop?hunter2=1": `"?"`, "shop?password=hunter2": "?password=", "shop;ttl=15s": ";ttl=",
 	"shop;Pooling=true": `";"`, "shop,abortConnect=false": ",abortConnect=", `shop\u0026ttl=15s`: `\u0026ttl=`, "shop＆ttl=15s": "＆ttl=",
 
-	`shop"`: `"\""`, `"shop"`: `"\""`, "'shop'": `"'"`, "app:'shop':": `"'"`, "`stage`": "\"`\"", "“shop”": `\u201c`, "shop’": `\u2019`, "«shop»": `\u00ab`,
+	`shop"`: `'"'`, `"shop"`: `'"'`, "'shop'": `"'"`, "app:'shop':": `"'"`, "`stage`": "\"`\"", "“shop”": `\u201c`, "shop’": `\u2019`, "«shop»": `\u00ab`,
 	"shop;": `";"`, "shop,": `","`, `shop\`: `"\\"`, `shop\n`: `"\\"`, `shop\r\n`: `"\\"`,
 
 	"shop\u200b": `\u200b`, "\ufeffshop": `\ufeff`, "sh\u00adop": `\u00ad`, "my\u00a0shop": `\u00a0`, "\u202ashop\u202c": `\u202a`, "shop\u2060": `\u2060`,
@@ -104,6 +104,7 @@ func TestParseURL_UnusualButMeant_IsAccepted(t *testing.T) {
 		"redis://h?prefix=US$5&sentinel_password=a$bc",
 		`redis://h?password="a${b}?ttl=1;`,
 		`redis://h?owner=a?b=c&client_name="$HOSTNAME";`,
+		"redis://h?owner=docker:tcp://engine",
 		"redis://h?owner=https://ci/job?user=1",
 		"redis://h?prefix=bücher-商店-متجر-दुकान:",
 		"redis://h?prefix=%C3%A9COLE%20&lock_prefix=%FF%FE",

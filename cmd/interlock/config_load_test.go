@@ -103,13 +103,14 @@ func setCommandEnv(t *testing.T, s environ.Stores) {
 	}
 }
 
-func TestArguments_DoubtfulURL_IsNamedAndKeepsItsLocks(t *testing.T) {
+func TestArguments_TypoInURL_IsRefusedUnlessEncoded(t *testing.T) {
 	const typed, advised = ` "file://$DIR/"'${STAGE}' `, ` "file://$DIR/%24%7BSTAGE%7D" `
 	says := []string{"unreplaced variable ${STAGE}", "%24%7BSTAGE%7D", "is a move"}
-	checkScript(t, "interlock run -q --url"+typed+"n -- interlock run --url"+advised+"n -- true", 75, says...)
-	checkScript(t, "interlock run --url memory://a --second-url"+typed+"n -- true", 0, says...)
-	checkScript(t, "interlock doctor"+typed, 1, says...)
-	checkScript(t, "interlock doctor"+advised, 0)
-	checkScript(t, "interlock doctor 'memory://a?owner=me?ttl=5s'", 1, "%3Fttl=")
+	checkScript(t, "interlock run --url"+typed+"n -- true", 64, says...)
+	checkScript(t, "LOCK_URL="+typed[1:]+"interlock status n", 64, says...)
+	checkScript(t, "interlock run --url memory://a --second-url"+typed+"n -- true", 64, says...)
+	checkScript(t, "interlock doctor"+typed, 64, says...)
+	checkScript(t, "interlock run --url"+advised+"n -- true && interlock doctor"+advised, 0)
+	checkScript(t, "interlock doctor 'memory://a?owner=me?ttl=5s'", 64, "%3Fttl=")
 	checkScript(t, "interlock doctor 'redis://:${PASSWORD}@127.0.0.1:1'", 64, "unreplaced variable")
 }

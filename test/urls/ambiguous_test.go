@@ -53,7 +53,7 @@ func TestOpen_TypoThatSelectsOtherLocks_IsRefused(t *testing.T) {
 		"s3://u:" + expect.Secret + "@bucket?endpoint=http://HOST&prefix=",
 		"file://" + t.TempDir() + "/", "memory://?prefix=",
 	} {
-		for value, want := range map[string]string{"${STAGE}": "${STAGE}", `shop"`: `"\""`, "shop;": `";"`, "shop\u200b": `\u200b`} {
+		for value, want := range map[string]string{"${STAGE}": "${STAGE}", `shop"`: `'"'`, "shop;": `";"`, "shop\u200b": `\u200b`} {
 			wantInvalid(t, start+value, want)
 		}
 	}

@@ -63,8 +63,8 @@ func TestOpen_MySQLTLS_IsAsStrongAsInOtherClients(t *testing.T) {
 			"RIGHT&useSSL=true&trustServerCertificate=false&serverSslCert=$CA": "",
 			"useSSL=true&verifyServerCertificate=true":                         misnamed,
 			"useSSL=true&verifyServerCertificate=true&ca=$CA":                  "",
-			"ssl-mode=VERIFY_CA":                                               "any public certificate",
-			"ssl-mode=VERIFY_CA&ca=$CA":                                        "",
+			"ssl-mode=VERIFY_CA":        "any public certificate",
+			"ssl-mode=VERIFY_CA&ca=$CA": "",
 		})
 	}
 	plain := catalog.Named("mariadb-table").Deploy(t, catalog.Options{Tuned: true})

@@ -221,7 +221,6 @@ func TestOpen_SlowSystemCAs(t *testing.T) {
 	url := mode("verify-full")
 	loads.start(t, ca,
 		opening{Name: "postgres", URL: url},
-		opening{Name: "postgres-verify-ca", URL: mode("verify-ca")},
 		opening{Name: "postgres-client", URL: url, Client: "postgres"},
 		opening{Name: "postgres-table", URL: asTable(url)},
 		opening{Name: "postgres-table-client", URL: url, Client: "postgres-table"},

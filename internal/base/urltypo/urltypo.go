@@ -11,6 +11,7 @@ package urltypo
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -27,6 +28,14 @@ type Typo struct {
 	undecodable bool // the URL has never worked
 }
 
+// Quoted returns t.Char for a message.
+func (t *Typo) Quoted() string {
+	if t.Char == `"` {
+		return `'"'`
+	}
+	return strconv.QuoteToASCII(t.Char)
+}
+
 // Encoded returns the spelling of t.Char that says it is meant.
 func (t *Typo) Encoded() string { return percent.Encode(t.Char, "") }
 
@@ -37,19 +46,29 @@ func KeepLocks(how string) string {
 
 // Error continues a sentence whose subject is a part of the URL.
 func (t *Typo) Error() string {
-	shown := t.Text
-	if shown == "" {
-		shown = fmt.Sprintf("%+q", t.Char)
+	what := fmt.Sprintf("has %s (%s)", t.Kind, t.Quoted())
+	how := fmt.Sprintf("write %s as %s", t.Quoted(), t.Encoded())
+	if t.Text != "" {
+		what = "has " + t.Kind + " " + t.Text
 	}
-	if t.undecodable {
-		return fmt.Sprintf("has %s (%s)", t.Kind, shown)
+	if t.Kind == misplaced {
+		what += ` (the first one follows a "?", and the others an "&")`
 	}
-	how := fmt.Sprintf("write %+q as %s", t.Char, t.Encoded())
-	if t.Char == "%" { // it was decoded
+	switch {
+	case t.undecodable:
+		return what
+	case t.Char == "%": // it was decoded
 		how = `write the two letters after each "%" in lower case`
+	case t.Text != "" && !strings.HasSuffix(t.Text, cutShort):
+		how = fmt.Sprintf("write %q as %s", t.Text, percent.Encode(t.Text, "=_-.()"))
 	}
-	return fmt.Sprintf("has %s (%s), so it would select other locks than intended: correct it; %s", t.Kind, shown, KeepLocks(how))
+	return what + ", so it would select other locks than intended: correct it; " + KeepLocks(how)
 }
+
+const (
+	misplaced = "a misplaced parameter"
+	cutShort  = "…}" // ends a Text whose rest may be a password
+)
 
 // InPath returns the first typo in a URL's path, or nil.
 func InPath(path string) *Typo {
@@ -79,12 +98,13 @@ func InParameter(name, value string) *Typo {
 
 // BeforeEncoding is InParameter for a text that will be percent-encoded, and become part of the value.
 func BeforeEncoding(name, text string) *Typo {
+	decoded, _ := percent.Decode(text)
 	switch {
 	case !selectsLocks(name):
 		return nil
 	case strings.Contains(text, " #"):
 		return &Typo{Kind: "a comment", Char: "#"}
-	case escape.MatchString(text):
+	case InPath(text) == nil && InPath(decoded) != nil: // the advice for a URL was applied to the variable
 		return &Typo{Kind: "percent-encoding, which would be encoded again", Char: "%"}
 	}
 	return InPath(text)
@@ -96,7 +116,6 @@ var (
 	// printableVariable leaves out a default, and a $name that may be the end of a password.
 	printableVariable = regexp.MustCompile(`^\$[A-Z_][A-Z\d_]*$|[})\]>]$`)
 	windowsVariable   = regexp.MustCompile(`%[A-Z_][A-Z\d_]{2,}%`)
-	escape            = regexp.MustCompile(`%[[:xdigit:]]{2}`)
 
 	// parameter matches a name after a separator. JSON encoders write '&' as \u0026.
 	parameter    = regexp.MustCompile(`([?;&,？；＆]|\\u0026)([\w.-]+)=`)
@@ -120,7 +139,7 @@ func findVariable(s string) *Typo {
 	case printableVariable.MatchString(found):
 		return &Typo{Kind: kind, Char: found[:1], Text: found}
 	case len(found) > 2 && found[1] == '{' && found[0] == '$':
-		return &Typo{Kind: kind, Char: "$", Text: found + "…}"}
+		return &Typo{Kind: kind, Char: "$", Text: found + cutShort}
 	}
 	return &Typo{Kind: kind, Char: found[:1]}
 }
@@ -163,7 +182,9 @@ func isApostrophe(before string, r rune, after string) bool {
 
 func findParameter(s string) *Typo {
 	for _, m := range parameter.FindAllStringSubmatch(s, -1) {
-		if separator, name := m[1], m[2]; separator != "," || IsParameter(name) {
+		separator, name := m[1], m[2]
+		mayBeLabels := separator == "," || separator == "&" // as in env=prod,app=shop
+		if !mayBeLabels || IsParameter(name) {
 			return afterSeparator(separator, name)
 		}
 	}
@@ -175,7 +196,7 @@ func findParameter(s string) *Typo {
 
 func afterSeparator(separator, name string) *Typo {
 	_, size := utf8.DecodeRuneInString(separator)
-	typo := &Typo{Kind: `another parameter, which must follow the first "?" or an "&"`, Char: separator[:size]}
+	typo := &Typo{Kind: misplaced, Char: separator[:size]}
 	if IsParameter(name) {
 		typo.Text = separator + name + "="
 	}

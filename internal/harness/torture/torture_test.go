@@ -242,6 +242,7 @@ func TestAddress(t *testing.T) {
 	for url, want := range map[string]string{
 		"redis://user:p%40ss@db-1?fencing=counter": "redis://user:p%40ss@SERVER?fencing=counter",
 		"redlock://a:1,b:2,c/x":                    "redlock://SERVER,SERVER,SERVER/x",
+		"redlock://:p@a:1,u:q@b,:@c/1":             "redlock://:p@SERVER,u:q@SERVER,:@SERVER/1",
 		"\uFEFF'VALKEY://a?password=p'\r\n":        "VALKEY://SERVER?password=p",
 		"zk://a,[::1]:2/x":                         "zk://SERVER,SERVER/x",
 		"mariadb://u:p@tcp(a:1)/db?tls=false":      "mariadb://u:p@SERVER/db?tls=false",
