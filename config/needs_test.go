@@ -105,7 +105,7 @@ func TestOpen_EmptySecondURL_IsNoMove(t *testing.T) {
 
 func TestOpen_SecondURL_LocksBothAndCopiesRecords(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		ctx, period := expect.Context(t), time.Now()
+		ctx, period := expect.Context(t), time.Now().Truncate(time.Hour)
 		from := Secret("memory://" + newScheme().name)
 		to := from + "-new"
 		before, err := open(t, Entry{URL: from}, Entry{URL: to})

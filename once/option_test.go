@@ -107,7 +107,7 @@ func TestDo_LockerHasNoLogger_WarnsThroughTheDefault(t *testing.T) {
 	for _, opts := range [][]lock.SetupOption{nil, {lock.Logger(slog.New(slog.NewTextHandler(&own, nil)))}} {
 		l, err := lock.New(memory.NewStore(), opts...)
 		expect.OK(t, err)
-		wantErr(t, once.TryDo(t.Context(), l, "job", thisHour().Add(1), succeed), nil)
+		wantErr(t, once.TryDo(t.Context(), l, "job", thisHour().Add(time.Hour*48), succeed), nil)
 		expect.OK(t, l.Close())
 	}
 	for _, text := range []string{standard.String(), own.String()} {

@@ -50,7 +50,7 @@ func TestStartIfDown_SingleAttemptsReturnTheCauseAndLaterWork(t *testing.T) {
 				"Break":       lock.Break(ctx, l, *holder),
 				"Resume":      errorOf(lock.Resume(ctx, l, ticket)),
 				"Fenced":      errorOf(lock.Fenced(l, lock.FencingVolatile)),
-				"once.TryDo":  once.TryDo(ctx, l, "job", time.Now(), func(context.Context, once.Run) error { return nil }),
+				"once.TryDo":  once.TryDo(ctx, l, "job", time.Now().Truncate(time.Hour), func(context.Context, once.Run) error { return nil }),
 				"once.Last":   errorOf(once.Last(ctx, l, "job")),
 				"once.Remove": once.Remove(ctx, l, "job"),
 				"leader.Of":   errorOf(leader.Of(ctx, l, "a")),
@@ -133,7 +133,7 @@ func TestStartIfDown_EarlyLeaderAndJobAskForWhatTheStoreHas(t *testing.T) {
 			s.upIn(10 * time.Second)
 			var wg sync.WaitGroup
 			wg.Go(func() {
-				wantMatch(t, once.Do(ctx, l, "job", time.Now(), func(context.Context, once.Run) error { return done }), done)
+				wantMatch(t, once.Do(ctx, l, "job", time.Now().Truncate(time.Hour), func(context.Context, once.Run) error { return done }), done)
 			})
 			wantMatch(t, leader.Run(ctx, l, "leader", func(context.Context, leader.Term) error { return done }), done)
 			wg.Wait()
@@ -172,7 +172,7 @@ func TestStartIfDown_BothWorksOnceTheStoreAnswers(t *testing.T) {
 			wantMatch(t, lock.TryDo(ctx, both, "job", noWork), errNoListener)
 			s.upIn(10 * time.Second)
 			var token lock.Token
-			expect.OK(t, once.Do(ctx, both, "job", time.Now(), func(ctx context.Context, r once.Run) error {
+			expect.OK(t, once.Do(ctx, both, "job", time.Now().Truncate(time.Hour), func(ctx context.Context, r once.Run) error {
 				token = r.Token
 				for _, side := range sides {
 					wantMatch(t, lock.TryDo(ctx, side, "job", noWork), lock.ErrHeld)

@@ -84,7 +84,7 @@ func use(t *testing.T, url string, e config.Entry) error {
 	case e.Extend:
 		err = held.Extend(ctx, ttl+time.Second)
 	case e.Records:
-		err = once.Do(ctx, l, name, time.Now(), func(context.Context, once.Run) error { return nil })
+		err = once.Do(ctx, l, name, time.Now().Truncate(time.Hour), func(context.Context, once.Run) error { return nil })
 	case e.Tickets:
 		if held, err = l.Acquire(ctx, name, lock.Detachable()); err == nil {
 			_, err = held.Detach(ctx, ttl)

@@ -1,10 +1,11 @@
 // Package jobrun decides whether a period of a scheduled job runs, for package once and for the
 // command.
 //
-// It has one rule: no error and no warning means that the period, or a later one of the same
-// schedule, is recorded as done. [Job.Begin] follows it up to the start of the work:
+// It has one rule: no error means that the period, or a later one of the same schedule, is
+// recorded as done. [Job.Begin] follows it up to the start of the work:
 //
-//  1. A period that is done is skipped, and waits for no lock.
+//  1. A period that is done is skipped, and waits for no lock. That is an error if the record is in
+//     the future, or that of another schedule: see conflict.go.
 //  2. Otherwise the job takes its locks, and reads the record again under them.
 //  3. A period that is still not done starts, unless its deadline has passed.
 //  4. A start just before the end of a period that is done counts for the next period.
@@ -84,13 +85,24 @@ func (j Job) Begin(ctx context.Context) (*Attempt, error) {
 	case err != nil:
 		return nil, a.explainHeld(ctx, err)
 	case a.Held != nil || !early || !a.Last.Before(next):
-		return a, nil
+		return a.result()
 	}
 	if err := a.advance(ctx, next); err != nil {
 		return nil, err
 	}
 	if err := a.decide(ctx); err != nil {
 		return nil, a.explainHeld(ctx, err)
+	}
+	return a.result()
+}
+
+// result ends Begin after a decision.
+func (a *Attempt) result() (*Attempt, error) {
+	if a.Held != nil {
+		return a, nil
+	}
+	if err := a.conflict(a.Last); err != nil {
+		return nil, err
 	}
 	return a, nil
 }
@@ -111,6 +123,10 @@ func (j Job) check() (time.Time, error) {
 	}
 	if period.Before(time.UnixMilli(1)) || period.After(time.UnixMilli(driver.MaxRecord)) {
 		return period, fmt.Errorf("%w: the scheduled time %v is not between 1970 and 9999", lock.ErrInvalid, period)
+	}
+	if j.isClockReading() {
+		return period, fmt.Errorf("%w: the scheduled time %s is a reading of this host's clock, so every host would run the job: "+
+			"pass the start of the period, such as time.Now().Truncate(time.Hour), or the zero Time with once.Every or once.Schedule", lock.ErrInvalid, Format(period))
 	}
 	return wholeMillis(period), nil
 }
@@ -178,8 +194,6 @@ func (a *Attempt) decideLocked(ctx context.Context, held lock.Handles) error {
 	a.Held = held
 	return nil
 }
-
-func (a *Attempt) isDone(r record) bool { return !a.job.Rerun && !r.last.Before(a.Period) }
 
 // skip ends an attempt that found its period done without the lock.
 func (a *Attempt) skip(ctx context.Context, r record) {

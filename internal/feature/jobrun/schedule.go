@@ -43,6 +43,15 @@ func (s Schedule) Latest(t time.Time) time.Time {
 	return found
 }
 
+// Nearest returns the scheduled time that is closest to t, or the later one of two.
+func (s Schedule) Nearest(t time.Time) time.Time {
+	before, after := s.Latest(t), s.after(t.UnixMilli())
+	if after.After(t) && after.Sub(t) <= t.Sub(before) {
+		return after
+	}
+	return before
+}
+
 // after calls s with a local time, as time.Now would give: cron libraries take the zone from it.
 func (s Schedule) after(millis int64) time.Time { return wholeMillis(s(time.UnixMilli(millis))) }
 

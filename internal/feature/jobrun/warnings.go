@@ -31,7 +31,7 @@ func (a *Attempt) warnf(event Event, format string, args ...any) {
 	}
 }
 
-// checkTime warns of a scheduled time that the caller has probably got wrong.
+// checkTime warns of an odd scheduled time, on which all hosts may still agree.
 func (a *Attempt) checkTime() {
 	var problem string
 	switch j := a.job; {
@@ -49,21 +49,21 @@ func (a *Attempt) checkTime() {
 	a.warnf(WrongTime, "the scheduled time %s of %q %s", Format(a.job.Scheduled), a.job.Name, problem)
 }
 
-// checkRecord sets Last, and warns of a record that this job would not have written.
+// checkRecord sets Last, and warns of a record that this job would not have written, unless that is
+// an error.
 func (a *Attempt) checkRecord(r record) {
 	a.Last = r.last
 	name, last, s := a.job.Name, Format(r.last), a.job.Schedule
 	switch {
-	case r.last.IsZero() || r.last.Equal(a.Period):
+	case r.last.IsZero() || r.last.Equal(a.Period) || a.conflict(r.last) != nil:
 	case r.last.After(a.Period) && a.blocksFuture(r.last):
 		a.warnf(FutureRecord, "the last success of %q is in the future, so no period runs until after %s", name, last)
-	case s == nil && a.isDone(r):
+	case !a.knowsSchedule() && a.isDone(r):
 		a.warnf(ForeignRecord, "the period %s of %q is skipped, and may never have run: the last success, %s, is later",
 			Format(a.Period), name, last)
 	case s == nil || s.Has(r.last):
 	case a.isDone(r):
-		a.warnf(ForeignRecord, "the period %s of %q is skipped, and may never have run: the last success, %s, is not a time of this schedule",
-			Format(a.Period), name, last)
+		a.warnf(ForeignRecord, "the last success of %q, %s, is not a time of this schedule, and counts for the period %s", name, last, Format(a.Period))
 	default:
 		a.warnf(ForeignRecord, "the last success of %q, %s, is not a time of this schedule", name, last)
 	}
