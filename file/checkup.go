@@ -17,7 +17,7 @@ func (s *store) Checkup(context.Context) ([]checkup.Finding, error) {
 	if err != nil {
 		return nil, classifyError(err)
 	}
-	all := checkWritable(dir)
+	all := append(checkWritable(dir), checkOwners(s.dir)...)
 	if s.fencing == lock.FencingVolatile {
 		all = append(all, checkup.Finding{Note: true, What: dir + " is in memory", Why: "a reboot loses the token counters and the records of jobs", Mend: "if you need them, use a directory on a disk"})
 	}

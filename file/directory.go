@@ -1,12 +1,12 @@
 package file
 
 import (
-	"crypto/sha256"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
-	"os/user"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -17,38 +17,61 @@ import (
 
 // defaultDir returns the directory for the user who runs the process. The runtime directory
 // would not do: it is emptied at logout, and the token counters with it.
+//
+// All processes of a user must get the same one, whatever their environment. If the environment
+// names another one, that may have held locks, tokens and records, so neither is safe to use.
 func defaultDir() (string, error) {
-	root := os.Geteuid() == 0 // -1 on Windows
-	switch {
-	case runtime.GOOS == "windows":
-		local, err := os.UserCacheDir() // %LocalAppData%, which does not roam
-		if err != nil {
-			return "", noDefault(err)
-		}
-		return filepath.Join(local, "interlock"), nil
-	case runtime.GOOS == "darwin" && root:
+	switch root := os.Geteuid() == 0; { // -1 on Windows
+	case root && runtime.GOOS == "darwin":
 		return "/var/db/interlock", nil
 	case root:
-		// Ignore the environment, so that root's shell and root's cron jobs use the same
-		// directory.
 		return "/var/lib/interlock", nil
 	}
-	home, err := os.UserHomeDir()
-	if err != nil {
-		u, err := user.Current()
-		if err != nil || u.HomeDir == "" {
-			return "", noDefault(err)
-		}
-		home = u.HomeDir
+	return userDir(accountBase())
+}
+
+// userDir is defaultDir for a user other than root, whose account has that base directory, or "" if
+// the system does not know it.
+func userDir(base string) (string, error) {
+	variable, below := "HOME", filepath.Join(".local", "state", "interlock")
+	switch runtime.GOOS {
+	case "windows":
+		variable, below = "LocalAppData", "interlock" // it does not roam
+	case "darwin":
+		below = filepath.Join("Library", "Application Support", "interlock")
 	}
-	if runtime.GOOS == "darwin" {
-		return filepath.Join(home, "Library", "Application Support", "interlock"), nil
+	value := os.Getenv(variable)
+	if base == "" && value == "" {
+		return "", noDefault(fmt.Errorf("%s is not set", variable))
 	}
+	dir, named := filepath.Join(cmp.Or(base, value), below), filepath.Join(cmp.Or(value, base), below)
 	// The XDG specification says to ignore a relative path.
-	if state := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(state) {
-		return filepath.Join(state, "interlock"), nil
+	if state := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(state) && runtime.GOOS != "windows" && runtime.GOOS != "darwin" {
+		variable, named = "XDG_STATE_HOME", filepath.Join(state, "interlock")
 	}
-	return filepath.Join(home, ".local", "state", "interlock"), nil
+	if !isSameDir(dir, named) {
+		return "", fmt.Errorf("%w: file:// is ambiguous: it is %s because of %s, but %s for this user's other processes, such as cron jobs; "+
+			"name one directory in all of them: %s keeps this process's locks, tokens and job records", lock.ErrInvalid, named, variable, dir, urlOf(named))
+	}
+	return dir, nil
+}
+
+// urlOf returns the URL of a lock directory.
+func urlOf(dir string) string {
+	return (&url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(dir), "/")}).String()
+}
+
+// isSameDir reports whether two clean paths lead to one directory, which need not exist yet.
+func isSameDir(a, b string) bool {
+	if a == b {
+		return true
+	}
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	if errA == nil && errB == nil {
+		return os.SameFile(infoA, infoB)
+	}
+	return filepath.Base(a) == filepath.Base(b) && isSameDir(filepath.Dir(a), filepath.Dir(b))
 }
 
 func noDefault(err error) error {
@@ -84,12 +107,37 @@ func makeDir(dir string) error {
 	}
 	err := os.Mkdir(dir, 0o700)
 	if err == nil {
-		err = os.Chmod(dir, 0o700) //nolint:gosec // a folder; the umask may have removed the owner's permissions
+		err = initDir(dir)
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) { // another process may just have created it
 		return err
 	}
 	return syncParent(dir)
+}
+
+// initDir sets the mode and the owner of a directory that this process has just created.
+func initDir(dir string) error {
+	if os.Geteuid() != 0 {
+		return os.Chmod(dir, 0o700) //nolint:gosec // a folder; the umask may have removed the owner's permissions
+	}
+	parent, err := os.Stat(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	f, err := openNewFolder(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	err = f.Chmod(0o700)
+	shareOwner(f, parent)
+	return err
+}
+
+// openNewFolder opens a folder to change its mode or owner. The owner of its parent may have put a
+// link in its place.
+func openNewFolder(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_RDONLY|noFollow|onlyFolder, 0)
 }
 
 // create creates the file at path, unless there is one. The file appears complete, with
@@ -165,6 +213,7 @@ func setPermissions(f *os.File, own fs.FileMode, dir fs.FileInfo) error {
 	if err := f.Chmod(mode); err != nil && runtime.GOOS != "windows" {
 		return err
 	}
+	shareOwner(f, dir)
 	return nil
 }
 
@@ -177,8 +226,7 @@ const abandoned = 24 * time.Hour
 // sweep removes the files of killed processes. It takes each lock for a moment, and a
 // TryAcquire would then fail. So it removes only files that are a day old.
 func (s *store) sweep() {
-	hash := strings.Repeat("[0-9a-f]", 2*sha256.Size)
-	for _, pattern := range []string{newFile, hash + ".lock", hash + folderEnd} {
+	for _, pattern := range []string{newFile, anyHash + ".lock", anyHash + folderEnd} {
 		paths, _ := fs.Glob(os.DirFS(s.dir), pattern)
 		for _, name := range paths {
 			path := filepath.Join(s.dir, name)

@@ -28,11 +28,16 @@
 //	prefix=NAME                     see Options.Prefix
 //
 // A URL may also have the parameters of [lock.Open], except grace. A missing directory is
-// created with mode 0700. The default directory is:
+// created with mode 0700. What root creates gets the owner of the directory that it is in. The
+// default directory is:
 //
-//	Linux      $XDG_STATE_HOME/interlock or ~/.local/state/interlock; for root /var/lib/interlock
+//	Linux      ~/.local/state/interlock; for root /var/lib/interlock
 //	macOS      ~/Library/Application Support/interlock; for root /var/db/interlock
 //	Windows    %LocalAppData%\interlock
+//
+// It comes from the user's account, or from HOME for a user whom the system does not list. If HOME,
+// XDG_STATE_HOME or LocalAppData names another directory, file:// gives [lock.ErrInvalid], because
+// the user's processes would not exclude each other.
 //
 // The manual has the limits, sharing between users, maintenance and errors:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/file.md

@@ -452,21 +452,13 @@ func TestURL(t *testing.T) {
 // rooted puts the slash before a Windows path that a URL needs.
 func rooted(path string) string { return "/" + strings.TrimPrefix(path, "/") }
 
-func TestDefaultDirectory(t *testing.T) {
+func TestDefaultDirectory_Root_IgnoresTheEnvironment(t *testing.T) {
+	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
+		t.Skip("needs root on Linux")
+	}
 	t.Setenv("XDG_STATE_HOME", "/state")
-	got, err := defaultDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := "/state/interlock"
-	if os.Geteuid() == 0 {
-		want = "/var/lib/interlock" // whatever the environment says
-	}
-	if runtime.GOOS == "linux" && got != want {
-		t.Errorf("%s, want %s", got, want)
-	}
-	if !filepath.IsAbs(got) {
-		t.Errorf("%s is not absolute", got)
+	if got, err := defaultDir(); got != "/var/lib/interlock" {
+		t.Errorf("got %q, %v; want /var/lib/interlock", got, err)
 	}
 }
 

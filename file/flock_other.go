@@ -11,14 +11,18 @@ import (
 )
 
 const (
-	noFollow = 0
-	noBlock  = 0
+	noFollow   = 0
+	noBlock    = 0
+	onlyFolder = 0
 
 	removesOpen = false
 )
 
 // shareGroup does nothing: files inherit the permissions of their directory.
 func shareGroup(*os.File, os.FileInfo) {}
+
+// shareOwner does nothing, for the same reason.
+func shareOwner(*os.File, os.FileInfo) {}
 
 // tryFlock returns an error: the record locks of these systems belong to a process, not
 // to an open file, so two acquisitions in one process would share them.

@@ -20,6 +20,9 @@ const noFollow = syscall.O_NOFOLLOW
 // noBlock keeps open from blocking if a pipe is in that place.
 const noBlock = syscall.O_NONBLOCK
 
+// onlyFolder refuses anything but a directory.
+const onlyFolder = syscall.O_DIRECTORY
+
 // removesOpen reports whether an open file can be removed.
 const removesOpen = true
 
@@ -28,6 +31,14 @@ const removesOpen = true
 func shareGroup(f *os.File, dir os.FileInfo) {
 	if s, ok := dir.Sys().(*syscall.Stat_t); ok {
 		_ = f.Chown(-1, int(s.Gid))
+	}
+}
+
+// shareOwner gives what root has created to the owner of its directory, who could not use it
+// otherwise. That fails for a root without the right to do so, and doctor then names the file.
+func shareOwner(f *os.File, dir os.FileInfo) {
+	if s, ok := dir.Sys().(*syscall.Stat_t); ok && s.Uid != 0 && os.Geteuid() == 0 {
+		_ = f.Chown(int(s.Uid), int(s.Gid))
 	}
 }
 

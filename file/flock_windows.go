@@ -9,14 +9,18 @@ import (
 )
 
 const (
-	noFollow = 0
-	noBlock  = 0
+	noFollow   = 0
+	noBlock    = 0
+	onlyFolder = 0
 
 	removesOpen = false
 )
 
 // shareGroup does nothing: files inherit the permissions of their directory.
 func shareGroup(*os.File, os.FileInfo) {}
+
+// shareOwner does nothing, for the same reason.
+func shareOwner(*os.File, os.FileInfo) {}
 
 // lockedByte is the byte that is locked, far behind the record: others cannot read a
 // locked byte, but must be able to read the holder's label.

@@ -24,6 +24,9 @@ func (s *store) successPath(name string) string {
 	return strings.TrimSuffix(s.path(name), ".lock") + ".success"
 }
 
+// anyHash is the pattern of a file's name without its ending.
+var anyHash = strings.Repeat("[0-9a-f]", 2*sha256.Size)
+
 const folderEnd = ".readers"
 
 func (s *store) folder(name string) string {

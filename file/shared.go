@@ -109,7 +109,7 @@ func (s *store) makeFolder(path string, dir fs.FileInfo) error {
 		return err
 	}
 	defer os.Remove(temp) //nolint:errcheck // it has been renamed by then
-	f, err := os.Open(temp)
+	f, err := openNewFolder(temp)
 	if err != nil {
 		return err
 	}

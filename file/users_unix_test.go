@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -230,5 +231,78 @@ func TestUserWithoutHome(t *testing.T) {
 	t.Setenv("HOME", filepath.Join(dir, "nowhere"))
 	if said, _ := useAs(t, alice, 0o022, ""); !strings.Contains(said, "file:///var/lib/locks") {
 		t.Errorf("the user is told %q, and not what to do", said)
+	}
+}
+
+// serviceDir returns a directory that only alice can use.
+func serviceDir(t *testing.T) string {
+	t.Helper()
+	needRoot(t)
+	dir := filepath.Join(open755(t), "service")
+	expect.OK(t, os.Mkdir(dir, 0o700))
+	expect.OK(t, os.Chown(dir, int(alice.uid), int(alice.gid)))
+	return dir
+}
+
+func TestRoot_InAServicesDirectory_LeavesItUsable(t *testing.T) {
+	for _, below := range []string{"", "made/by/root"} {
+		dir := filepath.Join(serviceDir(t), below)
+		_, release := useAs(t, self, 0o077, dir)
+		if said, _ := useAs(t, alice, 0o022, dir); !strings.Contains(said, "held") {
+			t.Errorf("while root holds the lock: %s", said)
+		}
+		release()
+		_, release = useAs(t, self, 0o077, dir, childShares+"=yes")
+		said, releaseToo := useAs(t, alice, 0o022, dir, childShares+"=yes")
+		if !strings.HasPrefix(said, "token ") {
+			t.Errorf("while root reads: %s", said)
+		}
+		release()
+		releaseToo()
+		expect.OK(t, newTestStore(t, dir).RaiseRecord(t.Context(), "a", 1))
+		if said, _ := useAs(t, alice, 0o022, dir); !strings.HasPrefix(said, "token ") {
+			t.Errorf("after root: %s", said)
+		}
+		expect.OK(t, filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+			if err == nil && info.Sys().(*syscall.Stat_t).Uid != alice.uid {
+				t.Errorf("%s does not belong to the directory's owner", path)
+			}
+			return err
+		}))
+	}
+}
+
+func TestCheckup_FilesOfRootInAServicesDirectory_AreNamed(t *testing.T) {
+	s := newTestStore(t, serviceDir(t))
+	_, release := useAs(t, alice, 0o022, s.dir)
+	release()
+	expect.OK(t, s.RaiseRecord(t.Context(), "a", 1))
+	for _, owner := range []account{alice, self} {
+		for _, path := range []string{s.counter(0), s.successPath("a")} {
+			expect.OK(t, os.Chown(path, int(owner.uid), int(owner.gid)))
+		}
+		all, err := s.Checkup(t.Context())
+		expect.OK(t, err)
+		for _, name := range []string{"interlock-0.tokens", filepath.Base(s.successPath("a"))} {
+			if strings.Contains(fmt.Sprint(all), name) != (owner == self) {
+				t.Errorf("%s belongs to %d, and the findings are %v", name, owner.uid, all)
+			}
+		}
+	}
+}
+
+func TestDefaultDirectory_OnlyTheShellSetsXDG_HasOneHolder(t *testing.T) {
+	if runtime.GOOS == "darwin" {
+		t.Skip("macOS has no XDG_STATE_HOME")
+	}
+	home := serviceDir(t)
+	t.Setenv("HOME", home)
+	if said, _ := useAs(t, alice, 0o022, ""); !strings.HasPrefix(said, "token ") {
+		t.Fatalf("the cron job: %s", said)
+	}
+	for state, want := range map[string]string{".local/state/": "held", "state": "file://" + home + "/state/interlock keeps"} {
+		if said, _ := useAs(t, alice, 0o022, "", "XDG_STATE_HOME="+home+"/"+state); !strings.Contains(said, want) {
+			t.Errorf("with XDG_STATE_HOME=~/%s: %q, want %q", state, said, want)
+		}
 	}
 }
