@@ -1,6 +1,7 @@
 package evaluate
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -105,4 +106,11 @@ func TestCompare_LockerAsksForTokens_PlainRowDoesNot(t *testing.T) {
 			t.Errorf("a lock takes %v without a token, and %v with one", x.P50, x.TokenP50)
 		}
 	})
+}
+
+func TestString_StoresErrorHasControlCharacters_AreEscaped(t *testing.T) {
+	r := Report{Results: []Result{{Name: "a", Failed: errors.New("no\x1b[2J\nb failed")}}}
+	if got := r.String(); !strings.Contains(got, `a failed: no\u001b[2J\u000ab failed`) {
+		t.Errorf("the report is %q", got)
+	}
 }

@@ -1,0 +1,18 @@
+package printable
+
+import "testing"
+
+func TestEscape_OnlyControlCharacters(t *testing.T) {
+	for text, want := range map[string]string{
+		"größe ≈ 3 \\ \"a\" \ufffd": "größe ≈ 3 \\ \"a\" \ufffd",
+		"\x1b[2J\r\a\x7f":           `\u001b[2J\u000d\u0007\u007f`,
+		"\u009b\u202e\u2028\x9b":    `\u009b\u202e\u2028\x9b`,
+	} {
+		if got := Text(text + "\t\n"); got != want+"\t\n" {
+			t.Errorf("Text(%q) = %q, want %q", text, got, want)
+		}
+		if got := Line(text + "\t\n"); got != want+`\u0009\u000a` {
+			t.Errorf("Line(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
