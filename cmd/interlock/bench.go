@@ -8,10 +8,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -102,7 +100,7 @@ func newBench(code *int) *cobra.Command {
 }
 
 func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html string, asJSON bool) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interruptible()
 	defer stop()
 	page, err := openPage(html)
 	if err != nil {
@@ -111,7 +109,7 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 	defer page.Close() // of a nil file too
 	w.Progress = func(string) {}
 	if format.IsTerminal(os.Stderr) {
-		w.Progress = func(what string) { fmt.Fprint(os.Stderr, "\r\x1b[K", what) }
+		w.Progress = report.Progress
 	}
 	r, entries, err := measure(ctx, targets, w)
 	w.Progress("")

@@ -31,6 +31,8 @@ func main() {
 	torture.Client()
 	code := 0
 	root := newRoot(&code)
+	root.SetOut(&stdout{signaled: signaled})
+	root.SetErr(report.Stderr)
 	args := os.Args[1:]
 	if len(args) > 0 && (args[0] == "help" || strings.HasPrefix(args[0], cobra.ShellCompRequestCmd)) {
 		for i, arg := range args { // these commands print their errors themselves
@@ -42,6 +44,7 @@ func main() {
 		r.Secrets = redact.URLsIn(args...)
 		code = reportMisuse(r, cmd, err)
 	}
+	report.Drain()
 	os.Exit(code)
 }
 
@@ -69,7 +72,7 @@ func newRoot(code *int) *cobra.Command {
 		SilenceErrors:      true,
 		SilenceUsage:       true,
 		DisableSuggestions: true, // see unknownCommand
-		PersistentPreRun:   warnOfDroppedURLs,
+		PersistentPreRunE:  refuseDroppedURLs,
 		Version:            version(),
 	}
 	root.AddCommand(newRun(code), newAcquire(code), newExtend(code), newRelease(code), newStatus(code), newList(code), newWatch(code), newBreak(code), newForget(code), newCopyRecords(code), newDoctor(code), newBench(code), newTorture(code), newMan())

@@ -11,8 +11,6 @@ import (
 
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/period"
-	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
-	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/config"
 )
 
@@ -34,6 +32,14 @@ Periods of 1d begin at midnight UTC, and those of 1w on Monday. An expression ha
 fields or is a word such as @daily, and may use L, W and #. Name its zone in CRON_TZ=.
 After --rerun of an old period, LOCK_PREVIOUS may be later than LOCK_PERIOD.
 
+After an edit of PERIOD, the last success stands for the nearest period, so the job does
+not repeat it. Until a later period begins, run exits with 80, since another job with the
+same NAME would leave the same record. If the job has moved by at most a day, it exits
+with 0 from a day after the later time.
+
+With --once-per or --skip-if-done, a COMMAND that exits with 0 after run got SIGTERM,
+SIGINT, SIGHUP or SIGQUIT is not recorded as a success, so the next attempt runs it again.
+
 With --ticket, COMMAND runs under the lock of "interlock acquire", which stays afterwards.
 COMMAND cannot extend or release its own ticket.
 
@@ -44,9 +50,9 @@ If renewals fail, COMMAND gets SIGTERM, then SIGKILL before the lock expires. Ki
 interlock kills COMMAND. Suspending it (Ctrl-Z) kills COMMAND within one TTL, except
 with file locks, which never expire.
 
-The store is --url, else LOCK_URL, else that of an enclosing run, else file:// (this
-user on this host only; not with --once-per or --ticket). An empty URL is an error. Put
-passwords in LOCK_URL: other users can see arguments.
+The store is --url, else LOCK_URL, else that of an enclosing run. A missing or empty URL
+is an error. For this user on this host only, pass --url file://. Put passwords in
+LOCK_URL: other users can see arguments.
 
 During a move to another store, the lock is also held on --second-url, else on
 LOCK_SECOND_URL, even beside --url. If both are empty, there is no second store.
@@ -57,11 +63,12 @@ needs. With the purpose correctness, COMMAND always gets LOCK_TOKEN.
 Exit codes are COMMAND's own, 128+n if signal n killed it, or:
 
      64  invalid arguments, file or URL
-     69  store unavailable, or access denied; or the period's success was not recorded
+     69  store unavailable, or access denied; or the job's success was not recorded
      71  operating system error
      75  lock held by another owner, or ticket in use (see --conflict-exit-code)
      79  lock lost, unless COMMAND failed by itself; --max-hold exceeded; stale ticket
-     80  period missed: it has not succeeded, and --start-within has passed
+     80  period missed: --start-within has passed, or the record is in the future or
+         belongs to another schedule
     126  COMMAND not executable
     127  COMMAND not found`
 
@@ -95,7 +102,7 @@ func newRun(code *int) *cobra.Command {
 		Example: `  interlock run nightly-report -- ./report.sh
   interlock run --wait 10m deploy -- make deploy
   LOCK_URL='redis://10.0.0.5:6379' interlock run --once-per 1h cron:mail -- mail-queue
-  interlock run --once-per 1d --lock db --wait 2h full-backup -- ./backup.sh
+  interlock run --once-per 'CRON_TZ=UTC 0 3 * * *' --lock db --wait 2h full-backup -- ./backup.sh
   interlock run --ticket "$TICKET" -- make deploy`,
 		Args:       cobra.MatchAll(checkRunArgs, o.checkLocks),
 		SuggestFor: []string{"lock", "exec"},
@@ -104,7 +111,7 @@ func newRun(code *int) *cobra.Command {
 			if dash > 0 {
 				o.name = args[0]
 			}
-			if err := o.chooseStore(cmd, o.name); err != nil {
+			if err := o.chooseStore(cmd); err != nil {
 				return err
 			}
 			if err := o.check(cmd); err != nil {
@@ -125,7 +132,7 @@ func newRun(code *int) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL, else file://)")
+	f.Var(&singleURL{url: &o.url}, "url", "store URL, such as redis://host:6379 (default $LOCK_URL)")
 	o.addFlags(cmd, oneLocker)
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
@@ -196,19 +203,8 @@ func (o *runOptions) checkLocks(cmd *cobra.Command, _ []string) error {
 }
 
 // chooseStore sets the URLs, and the holds that they have and no flag overrides.
-func (o *runOptions) chooseStore(cmd *cobra.Command, name string) error {
-	// A cron line can lose its URL without a trace, and each host would keep its own record.
-	hasDefault := !o.period.IsSet() && !cmd.Flags().Changed("ticket")
-	if err := o.resolve(cmd); errors.Is(err, errNoStore) && hasDefault {
-		if isNested(name) {
-			return misuse{cmd, errors.New("cannot determine the store of the enclosing run: set LOCK_URL or --url")}
-		}
-		if len(redact.PasswordsIn(name)) > 0 { // the URL was typed in place of NAME
-			return err
-		}
-		o.stores = stores{url: "file://"}
-		report.New(report.Options{JSON: o.json}).Warn("default-store", "warning: no --url or LOCK_URL, so the lock covers only this user on this host; use --url file:// if that is intended")
-	} else if err != nil {
+func (o *runOptions) chooseStore(cmd *cobra.Command) error {
+	if err := o.resolve(cmd); err != nil {
 		return err
 	}
 	if o.period.IsSet() || o.ticket != "" {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/feature/jobrun"
 )
 
 // plainSource takes the lock NAME, and releases it.
@@ -44,15 +46,20 @@ func (s *plainSource) take(ctx context.Context, r *report.Reporter, l lock.Locke
 	return grant{handle: h}, err
 }
 
-func (s *plainSource) giveBack(r *report.Reporter, h *lock.Handle, succeeded bool) (keptLock, error) {
+func (s *plainSource) giveBack(h *lock.Handle, succeeded bool) (keptLock, error) {
+	var notRecorded error
 	if s.skipIfDone > 0 && succeeded {
 		if err := s.done.set(h.Context()); err != nil {
-			r.Warn("done", "command succeeded but may run again: cannot record success: "+err.Error())
+			notRecorded = fmt.Errorf("%w: %w", jobrun.ErrNotRecorded, err)
 		} else {
 			s.kept = keptLock{"--skip-if-done", time.Now().Add(s.skipIfDone)}
 		}
 	}
-	return s.kept, release(h)
+	released := release(h)
+	if errors.Is(released, lock.ErrLost) { // the loss is why there is no record
+		return s.kept, released
+	}
+	return s.kept, cmp.Or(notRecorded, released)
 }
 
 // doneMarker implements --skip-if-done. A held lock does not tell whether its holder

@@ -11,6 +11,9 @@ import (
 // notify is a variable for tests in virtual time, where package signal does not work.
 var notify = signal.Notify
 
+// signaled ends when a signal has ended a context of interruptible.
+var signaled, noteSignal = context.WithCancel(context.Background())
+
 // interruptible returns a context that a signal ends, and a function that stops listening
 // for signals and returns the one that came, if any.
 func interruptible() (context.Context, func() os.Signal) {
@@ -26,6 +29,7 @@ func interruptible() (context.Context, func() os.Signal) {
 		defer close(done)
 		select {
 		case got = <-c:
+			noteSignal()
 			cancel()
 		case <-stop:
 		}

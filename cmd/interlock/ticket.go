@@ -78,8 +78,7 @@ func (o *ticketOptions) command(cmd *cobra.Command, code *int, do func(ctx conte
 
 // run opens the store, calls do, and returns the exit code. A signal ends do's ctx.
 func (o *ticketOptions) run(cmd *cobra.Command, do func(context.Context, *report.Reporter, lock.Locker) error) int {
-	r, endLog := o.begin(cmd)
-	defer endLog()
+	r := o.begin(cmd)
 	ctx, interrupted := interruptible()
 	l, err := o.openAndUse(ctx, r, func(l lock.Locker) error { return do(ctx, r, l) })
 	if l != nil {

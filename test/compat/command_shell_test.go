@@ -71,7 +71,7 @@ type shell struct {
 }
 
 // newShell returns a shell whose commands have url in LOCK_URL, unless a line has --url.
-// So none falls back to the user's own file locks.
+// So the release never falls back to the user's own file locks.
 func newShell(t *testing.T, url string) *shell {
 	job, err := filepath.Abs("testdata/command.sh")
 	must(t, err)

@@ -86,7 +86,6 @@ func TestArguments_NewUsersMistake_IsNamed(t *testing.T) {
 		},
 		0: {
 			`run n --help`:                         "Usage:",
-			`run --url "$1" --url "$2" n -- true`:  "only the last one is used",
 			`run -q --url memory:// n -- true`:     "only in one process",
 			`run --second-url memory:// n -- true`: "only in one process",
 			`acquire --url memory:// --for 1m n`:   "only in one process",

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -328,6 +329,10 @@ func startEnding(t *testing.T, left jobLeftover, setting string, flags ...string
 		defer slave.Close()
 		t.Cleanup(func() { _ = master.Close() })
 	}
+	url := "file://" + r.dir
+	if slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--url=") }) {
+		url = ""
+	}
 	r.process = startWith(t, func(c *exec.Cmd) {
 		c.Dir, c.Stderr, c.SysProcAttr = r.dir, stderr, new(syscall.SysProcAttr)
 		switch setting {
@@ -337,7 +342,7 @@ func startEnding(t *testing.T, left jobLeftover, setting string, flags ...string
 			asProcess1(c)
 		}
 		c.SysProcAttr.Setsid = true
-	}, "file://"+r.dir, append(flags, "n", "--", "sh", "-c", "ulimit -c 0\n"+left.start+"\n"+`while read -r line || [ -e reloaded ]; do eval "$line"; done`, left.script)...)
+	}, url, append(flags, "n", "--", "sh", "-c", "ulimit -c 0\n"+left.start+"\n"+`while read -r line || [ -e reloaded ]; do eval "$line"; done`, left.script)...)
 	r.keyboard = cmp.Or(master, r.input)
 	r.typed(writeIDs + "command\n")
 	r.command = r.ids("command")

@@ -132,6 +132,9 @@ func TestSkipIfDone(t *testing.T) {
 			second := pod("echo ran")
 			awaitWaiter(t, l, name)
 			test.end(first)
+			if name == "terminated" && !strings.Contains(first.errors(), "may run again") {
+				t.Errorf("the run that is not recorded says %q", first.errors())
+			}
 			if got := second.line(); got != test.want {
 				t.Errorf("the second run printed %q, want %q", got, test.want)
 			}

@@ -63,9 +63,9 @@ func TestInheritedChildIsLeftAlone(t *testing.T) {
 }
 
 func TestNestedRunWithAClearedEnvironment(t *testing.T) {
-	p := startWith(t, withOwnHome(t), "file://", "n", "--", "sh", "-c", `env -i HOME="$HOME" "$0" run m -- /bin/true`, program)
+	p := startWith(t, withEnv(), fileURL(t), "n", "--", "sh", "-c", `env -i HOME="$HOME" "$0" run m -- /bin/true`, program)
 	p.mustEnd(exitcode.Misuse)
-	oneHumanLine(t, p.errors(), "enclosing run")
+	oneHumanLine(t, p.errors(), "missing store URL")
 }
 
 // pid reads a process ID from COMMAND's output.

@@ -66,14 +66,14 @@ func TestRunOncePer_RecordInTheFuture(t *testing.T) {
 	l := rival(t, url)
 	for _, c := range []struct {
 		ahead time.Duration
-		warns bool
-	}{{time.Minute, false}, {24*time.Hour + 10*time.Minute, true}, {72 * time.Hour, true}} {
+		code  int
+	}{{time.Minute, 0}, {24*time.Hour + 10*time.Minute, exitcode.Missed}, {72 * time.Hour, exitcode.Missed}} {
 		at := time.Now().Add(c.ahead).Truncate(24 * time.Hour)
 		if err := once.Do(expect.Context(t), l, "n", at, func(context.Context, once.Run) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		code, stderr := run(t, url, daily(firstDay, "false", "-q")...)
-		if code != 0 || strings.Contains(stderr, "interlock forget --url "+url+" n\n") != c.warns {
+		if code != c.code || strings.Contains(stderr, "interlock forget --url "+url+" n\n") != (c.code != 0) {
 			t.Errorf("%v ahead: exit code %d, %q", c.ahead, code, stderr)
 		}
 	}
@@ -89,6 +89,20 @@ func TestRunOncePer_RecordIsRefused(t *testing.T) {
 	if err := admin.Do(t.Context(), "acl", "setuser", "default", "-set", "-hset").Err(); err != nil {
 		t.Fatal(err)
 	}
+	p.closeInput()
+	if p.mustEnd(exitcode.Unavailable); !strings.Contains(p.errors(), "may run again") {
+		t.Errorf("standard error: %s", p.errors())
+	}
+}
+
+func TestSkipIfDone_MarkerIsRefused_Fails(t *testing.T) {
+	t.Parallel()
+	server := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
+	p := start(t, server.URL(), "--skip-if-done=1h", "n", "--", "sh", "-c", "echo ready; cat")
+	p.expect("ready")
+	admin := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	defer admin.Close()
+	expect.OK(t, admin.Do(t.Context(), "acl", "setuser", "default", "resetkeys", "~interlock:{n}*").Err())
 	p.closeInput()
 	if p.mustEnd(exitcode.Unavailable); !strings.Contains(p.errors(), "may run again") {
 		t.Errorf("standard error: %s", p.errors())

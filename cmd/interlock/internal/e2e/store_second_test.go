@@ -57,7 +57,7 @@ func TestSecondURL_Mistake_IsReportedWithoutPassword(t *testing.T) {
 		mustScript(t, exitcode.Misuse, "second", line, "redis://app:XZQ/XZQ@127.0.0.1:1")
 		mustScript(t, exitcode.Unavailable, "127.0.0.1:1", line, away)
 	}
-	mustScript(t, 0, "in quotes", `LOCK_SECOND_URL=memory://y?ttl=9s&token_base=5 "$0" run --url memory://x n -- true`)
+	mustScript(t, exitcode.Misuse, "in quotes", `LOCK_SECOND_URL=memory://y?ttl=9s&token_base=5 "$0" run --url memory://x n -- true`)
 }
 
 func TestTicket_DuringMove_IsRefusedButCanBeFinished(t *testing.T) {

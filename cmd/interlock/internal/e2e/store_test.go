@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/environ"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 func withEnv(env ...string) func(*exec.Cmd) {
@@ -26,32 +27,19 @@ func withEnv(env ...string) func(*exec.Cmd) {
 	}
 }
 
-// withOwnHome keeps the default store in a temporary directory. Root's does not depend on
-// HOME, so root runs interlock as nobody.
-func withOwnHome(t *testing.T, env ...string) func(*exec.Cmd) {
-	home, err := os.MkdirTemp(filepath.Dir(program), "home")
-	if err = errors.Join(err, os.Chmod(filepath.Dir(program), 0o755), os.Chmod(program, 0o755)); err != nil {
-		t.Fatal(err)
-	}
-	return func(c *exec.Cmd) {
-		withEnv(append(env, "HOME="+home)...)(c)
+func TestRun_NoURL_IsRefused(t *testing.T) {
+	t.Parallel()
+	// As nobody, a run that chose a store by itself could not touch root's directory.
+	asNobody := func(c *exec.Cmd) {
+		withEnv("HOME=/nonexistent")(c)
 		if os.Getuid() == 0 {
-			const nobody = 65534
-			if err := os.Chown(home, nobody, nobody); err != nil {
-				t.Fatal(err)
-			}
-			c.Dir, c.SysProcAttr = home, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+			expect.OK(t, errors.Join(os.Chmod(filepath.Dir(program), 0o755), os.Chmod(program, 0o755)))
+			c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 		}
 	}
-}
-
-func TestDefaultStore(t *testing.T) {
-	p := startWith(t, withOwnHome(t), "", "n", "--", program, "run", "-q", "--url=file://", "n", "--", "true")
-	p.mustEnd(exitcode.Held)
-	oneHumanLine(t, p.errors(), "warning", "file://")
-	startWith(t, withOwnHome(t, "LOCK_NAME=n"), "", "n", "--", "true").mustEnd(0)
-	// A wrapper has passed on only some of the variables.
-	startWith(t, withOwnHome(t, "LOCK_NAME=outer", "LOCK_SLOT=0"), "", "n", "--", "true").mustEnd(exitcode.Misuse)
+	p := startWith(t, asNobody, "", "n", "--", "true")
+	p.mustEnd(exitcode.Misuse)
+	oneHumanLine(t, p.errors(), "missing store URL", "--url file://")
 }
 
 // script runs a line as cron does, with interlock in $0, and returns its output and exit code.
@@ -72,17 +60,19 @@ func TestStoreURL_EmptyOrSplit(t *testing.T) {
 	t.Parallel()
 	const job = " n -- echo RAN"
 	lines := map[string]string{
-		`LOCK_URL=" " "$0" run` + job:                                 "LOCK_URL is empty",
-		`LOCK_URL='""' "$0" run` + job:                                "LOCK_URL is empty",
-		`LOCK_URL=memory://x "$0" run --url ""` + job:                 "--url is empty",
-		`LOCK_URL=memory://x "$0" status --url "''" n`:                "--url is empty",
-		`LOCK_URL=memory://x "$0" bench --url ""`:                     "empty",
-		`LOCK_URL=memory://x?prefix=shop&ttl=15s "$0" run -q` + job:   `"ttl"`,
-		`LOCK_URL=memory://x?ttl=15s&sslmode=require "$0" run` + job:  `"sslmode"`,
-		`LOCK_URL=memory://x?ttl=15s&dial_timeout=1s "$0" list`:       `"dial_timeout"`,
-		`LOCK_URL=memory://x?w=majority&appName=shop "$0" run` + job:  `"appName"`,
-		`"$0" run --url memory://x m -- env LOCK_URL= "$0" run` + job: "LOCK_URL is empty",
-		`"$0" run --url memory://x?prefix=shop&ttl=15s true; wait $!`: "in quotes",
+		`LOCK_URL=" " "$0" run` + job:                                                                  "LOCK_URL is empty",
+		`LOCK_URL='""' "$0" run` + job:                                                                 "LOCK_URL is empty",
+		`LOCK_URL=memory://x "$0" run --url ""` + job:                                                  "--url is empty",
+		`LOCK_URL=memory://x "$0" status --url "''" n`:                                                 "--url is empty",
+		`LOCK_URL=memory://x "$0" bench --url ""`:                                                      "empty",
+		`LOCK_URL=memory://x?prefix=shop&ttl=15s "$0" run -q` + job:                                    `"ttl"`,
+		`LOCK_URL=memory://x?ttl=15s&sslmode=require "$0" run` + job:                                   `"sslmode"`,
+		`LOCK_URL=memory://x?ttl=15s&dial_timeout=1s "$0" list`:                                        `"dial_timeout"`,
+		`LOCK_URL=memory://x?w=majority&appName=shop "$0" run` + job:                                   `"appName"`,
+		`"$0" run --url memory://x m -- env LOCK_URL= "$0" run` + job:                                  "LOCK_URL is empty",
+		`"$0" run --url memory://x --url memory://y` + job:                                             "--url is repeated",
+		`export LOCK_URL=memory://x; LOCK_SECOND_URL=memory://y?ttl=9s&fencing=counter "$0" run` + job: `"fencing"`,
+		`"$0" run --url memory://x?prefix=shop&ttl=15s true; wait $!`:                                  "in quotes",
 	}
 	for _, command := range []string{"run" + job, "status n", "list", "watch n", "break -y n", "doctor", "bench", "torture"} {
 		lines[`LOCK_URL= "$0" `+command] = "LOCK_URL is empty"
@@ -113,11 +103,11 @@ func TestNestedRunInheritsTheStore(t *testing.T) {
 	url := "redis://app:XZQ@" + server.Addr()
 	// The innermost run meets the outermost one's lock.
 	nested := []string{"n", "--", "sh", "-c", `env | grep XZQ && exit 9; "$0" run m -- "$0" run n -- true`, program}
-	startWith(t, withOwnHome(t, "LOCK_URL="+url), "", nested...).mustEnd(exitcode.Held)
-	startWith(t, withOwnHome(t), url, nested...).mustEnd(exitcode.Held)
+	startWith(t, withEnv("LOCK_URL="+url), "", nested...).mustEnd(exitcode.Held)
+	startWith(t, withEnv(), url, nested...).mustEnd(exitcode.Held)
 	startWith(t, withEnv(), fileURL(t), nested...).mustEnd(exitcode.Held)
 	// A --url in between does not replace LOCK_URL.
-	startWith(t, withOwnHome(t, "LOCK_URL="+url), "", "n", "--", program, "run", "--url", "memory://other", "m", "--", program, "run", "n", "--", "true").mustEnd(exitcode.Held)
+	startWith(t, withEnv("LOCK_URL="+url), "", "n", "--", program, "run", "--url", "memory://other", "m", "--", program, "run", "n", "--", "true").mustEnd(exitcode.Held)
 
 	p := start(t, url, "--export-url", "n", "--", "printenv", "LOCK_URL")
 	p.expect(url)

@@ -15,7 +15,7 @@ const (
 	OS            = 71  // EX_OSERR: COMMAND could not be supervised
 	Held          = 75  // EX_TEMPFAIL: another has the lock
 	Lost          = 79  // the lock was lost; if COMMAND still ran, it was ended
-	Missed        = 80  // the period has not succeeded, and --start-within has passed
+	Missed        = 80  // the period has not succeeded, and --start-within has passed or the record is wrong
 	NotExecutable = 126 // as in a shell
 	NotFound      = 127
 	Signal        = 128 // + the signal's number

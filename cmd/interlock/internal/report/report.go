@@ -3,14 +3,13 @@
 //   - People get single lines, and only if something is wrong or takes long. Programs get each
 //     step as JSON.
 //   - A message shows no password from the arguments.
-//   - The reader may be stuck, and a lock must be renewed and released all the same. So a
-//     command calls [Reporter.LogInBackground] before it takes one. After that, only Skipped,
-//     Warn and Fail may block, and only for people.
+//   - A message shows no control character, since it may quote a store.
+//   - The reader may be stuck, and a lock must be renewed and released all the same. So messages
+//     go through a queue, and only [Drain] waits for it for more than a moment.
 //   - A wait is reported with its reason: at its start, now and then, and at its end.
 package report
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,9 +17,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
@@ -34,6 +31,10 @@ import (
 type Options struct {
 	JSON  bool
 	Quiet bool // do not report that the lock is held, nor the store's notes
+
+	// Background is for a command that holds a lock. Only Skipped, Warn and Fail then wait at all,
+	// and only for people.
+	Background bool
 }
 
 // Reporter writes messages. Its fields may be changed only before the first one.
@@ -62,9 +63,12 @@ func Text() *Reporter { return New(Options{}) }
 
 // New returns a Reporter that writes to standard error.
 func New(o Options) *Reporter {
-	r := &Reporter{quiet: o.Quiet, terminal: format.IsTerminal(os.Stderr), Secrets: redact.Arguments, Warnings: os.Stderr, outages: make(chan struct{}, 1)}
+	r := &Reporter{quiet: o.Quiet, terminal: format.IsTerminal(os.Stderr), Secrets: redact.Arguments, Warnings: Stderr, outages: make(chan struct{}, 1)}
+	if o.Background {
+		r.Warnings = background
+	}
 	if o.JSON {
-		r.log = jsonLogger(os.Stderr)
+		r.log = jsonLogger(r.Warnings)
 	}
 	return r
 }
@@ -146,71 +150,6 @@ func (h warningHandler) handleLockRecord(record slog.Record) {
 	}
 }
 
-// background writes to standard error from a goroutine of its own. Whoever reads the log may
-// be stuck, and the lock must be renewed and freed all the same.
-type background chan logLine
-
-// logLine has a text to write, or a channel to close when all before it is written.
-type logLine struct {
-	text    []byte
-	written chan struct{}
-}
-
-// LogInBackground has r log without a wait, until end is called. That waits a moment for what
-// is not written yet.
-func (r *Reporter) LogInBackground() (end func()) {
-	lines := make(background, 1000)
-	r.Warnings = lines
-	if r.log != nil {
-		r.log = jsonLogger(lines)
-	}
-	ended := make(chan struct{})
-	go func() {
-		for {
-			select {
-			case <-ended:
-				return
-			case line := <-lines:
-				if line.written != nil {
-					close(line.written)
-					continue
-				}
-				_, _ = os.Stderr.Write(line.text)
-			}
-		}
-	}()
-	return sync.OnceFunc(func() {
-		r.Flush(time.Second)
-		close(ended)
-	})
-}
-
-// Flush waits until what was logged in the background is written, but not longer than timeout.
-func (r *Reporter) Flush(timeout time.Duration) {
-	lines, ok := r.Warnings.(background)
-	if !ok {
-		return
-	}
-	written := make(chan struct{})
-	select {
-	case lines <- logLine{written: written}:
-	default: // it is full
-	}
-	select {
-	case <-written:
-	case <-time.After(timeout):
-	}
-}
-
-// Write implements [io.Writer]. If a thousand lines wait, the next ones are dropped.
-func (b background) Write(line []byte) (int, error) {
-	select {
-	case b <- logLine{text: bytes.Clone(line)}:
-	default:
-	}
-	return len(line), nil
-}
-
 // Note logs a step that went well.
 func (r *Reporter) Note(event string, args ...any) {
 	if r.log != nil {
@@ -273,5 +212,5 @@ func (r *Reporter) write(level slog.Level, event, text string) {
 		r.log.Log(context.Background(), level, event, "error", text)
 		return
 	}
-	fmt.Fprintln(os.Stderr, "interlock: "+text)
+	fmt.Fprintln(Stderr, "interlock: "+text)
 }

@@ -89,7 +89,7 @@ func (w *waiting) watch() (end func()) {
 		if w.said {
 			waited := time.Since(w.began)
 			w.r.progress(fmt.Sprintf("waited %s for %s", format.Duration(waited), w.what), "waited", "what", w.what, "seconds", waited.Seconds())
-			w.r.Flush(100 * time.Millisecond) // before COMMAND's output
+			backlog.flush(orderTimeout) // before COMMAND's output
 		}
 	}
 }

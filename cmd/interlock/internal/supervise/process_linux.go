@@ -105,17 +105,6 @@ func namespaceIDs(pid int, field string) []int {
 	return ids
 }
 
-// HasGuardAncestor detects an enclosing run even if sudo or env -i cleared the environment.
-func HasGuardAncestor() bool {
-	for p, ok := readStat("self"); ok; p, ok = readStat(strconv.Itoa(p.parent)) {
-		command, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.pid))
-		if _, args, _ := strings.Cut(string(command), "\x00"); strings.HasPrefix(args, "guard\x00--control=") {
-			return true
-		}
-	}
-	return false
-}
-
 // dieWithParent makes the kernel kill COMMAND if its guard is killed. That does not reach
 // COMMAND's children, so interlock also kills the group.
 func dieWithParent(sys *syscall.SysProcAttr) { sys.Pdeathsig = syscall.SIGKILL }
