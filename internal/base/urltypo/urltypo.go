@@ -44,16 +44,21 @@ func KeepLocks(how string) string {
 	return "for a running service a correction is a move (see docs/migrating.md); to keep today's locks, " + how
 }
 
+// What names the typo, as in: a quote ("'").
+func (t *Typo) What() string {
+	if t.Text == "" {
+		return t.Kind + " (" + t.Quoted() + ")"
+	}
+	return t.Kind + " " + t.Text
+}
+
 // Error continues a sentence whose subject is a part of the URL.
 func (t *Typo) Error() string {
-	what := fmt.Sprintf("has %s (%s)", t.Kind, t.Quoted())
-	how := fmt.Sprintf("write %s as %s", t.Quoted(), t.Encoded())
-	if t.Text != "" {
-		what = "has " + t.Kind + " " + t.Text
-	}
+	what := "has " + t.What()
 	if t.Kind == misplaced {
 		what += ` (the first one follows a "?", and the others an "&")`
 	}
+	how := fmt.Sprintf("write %s as %s", t.Quoted(), t.Encoded())
 	switch {
 	case t.undecodable:
 		return what
