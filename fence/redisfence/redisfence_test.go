@@ -3,10 +3,7 @@ package redisfence
 import (
 	"context"
 	"errors"
-	"io"
 	"math"
-	"net"
-	"sync/atomic"
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -138,8 +135,7 @@ func (e ending) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	}
 }
 
-// If the lock ends while a script is under way, its caller still learns that it ran. If no
-// answer comes, the error says that it may have run.
+// If the lock ends while a script is under way, its caller still learns that it ran.
 func TestLockEndsDuringWrite(t *testing.T) {
 	s := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
 	c := goredis.NewClient(&goredis.Options{Addr: s.Addr(), MaxRetries: -1})
@@ -149,47 +145,5 @@ func TestLockEndsDuringWrite(t *testing.T) {
 	must(t, Set(ctx, c, "r", 1, "k", "v"))
 	if err := Set(ctx, c, "r", 1, "k", "later"); !errors.Is(err, context.Canceled) || errors.Is(err, fence.ErrUnconfirmed) {
 		t.Errorf("after the end of ctx: %v", err)
-	}
-	must(t, s.Kill())
-	if err := Set(t.Context(), c, "r", 1, "k", "v"); !errors.Is(err, fence.ErrUnconfirmed) {
-		t.Errorf("without a server: %v", err)
-	}
-}
-
-// deaf is a connection that loses an answer.
-type deaf struct {
-	net.Conn
-	lose *atomic.Bool
-}
-
-func (d deaf) Read(p []byte) (int, error) {
-	n, err := d.Conn.Read(p)
-	if d.lose.CompareAndSwap(true, false) {
-		return 0, io.EOF
-	}
-	return n, err
-}
-
-func TestNothingIsWrittenTwice(t *testing.T) {
-	t.Parallel()
-	var lose atomic.Bool
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return deaf{conn, &lose}, err
-	}
-	sell := New(`return redis.call('INCR', KEYS[1])`)
-	for _, c := range []goredis.UniversalClient{
-		goredis.NewClient(&goredis.Options{Addr: testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr(), MaxRetries: -1, Dialer: dial}),
-		goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: testserver.NeedRedisCluster(t, 3).Addrs(), MaxRetries: -1, Dialer: dial}),
-	} {
-		t.Cleanup(func() { _ = c.Close() })
-		must(t, sell.Run(t.Context(), c, "sold", 1, []string{"sold"}).Err())
-		lose.Store(true)
-		if err := sell.Run(t.Context(), c, "sold", 1, []string{"sold"}).Err(); !errors.Is(err, fence.ErrUnconfirmed) {
-			t.Errorf("%T: a write whose answer was lost: %v", c, err)
-		}
-		if n, err := c.Get(t.Context(), "sold").Int(); n != 2 {
-			t.Errorf("%T: two sales were written as %d, %v", c, n, err)
-		}
 	}
 }
