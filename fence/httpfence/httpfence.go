@@ -40,11 +40,15 @@ const (
 )
 
 // Transport is an [http.RoundTripper] that adds the token of a [lock.Handle] to requests
-// with the Handle's Context. It does not change requests with another Context, or with
+// with the Handle's Context. It adds none to requests with another Context, or with
 // the header already set. If the lock has no token or is lost, the request fails.
 //
 // Under several locks, the token is that of the innermost, and proves nothing about what the
 // others guard: give such a request the other Handle's Context.
+//
+// A request with a token is sent once, even if it has an Idempotency-Key, unless its method is GET,
+// HEAD, OPTIONS or TRACE. If no answer comes, the error matches [fence.ErrUnconfirmed]. So it does if
+// Base repeats the request and gets the status 412, since the first copy may have been carried out.
 type Transport struct {
 	Base http.RoundTripper // nil: http.DefaultTransport
 }
@@ -55,26 +59,37 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if base == nil {
 		base = http.DefaultTransport
 	}
-	h, ok := lock.FromContext(r.Context())
-	if !ok || r.Header.Get(Header) != "" {
+	h, underLock := lock.FromContext(r.Context())
+	hasToken := r.Header.Get(Header) != ""
+	if !underLock && !hasToken {
 		return base.RoundTrip(r)
 	}
-	refuse := func(err error) (*http.Response, error) {
-		if r.Body != nil {
-			_ = r.Body.Close()
+	r = r.Clone(r.Context())
+	if !hasToken {
+		token, err := tokenOf(h)
+		if err != nil {
+			if r.Body != nil {
+				_ = r.Body.Close()
+			}
+			return nil, err
 		}
-		return nil, err
+		r.Header.Set(Header, token.String())
 	}
+	if isRead(r.Method) {
+		return base.RoundTrip(r)
+	}
+	return sendWrite(base, r)
+}
+
+func tokenOf(h *lock.Handle) (lock.Token, error) {
 	if err := h.Err(); err != nil {
-		return refuse(err)
+		return 0, err
 	}
 	token, ok := h.Token()
 	if !ok {
-		return refuse(fmt.Errorf("request under lock %q: %w; acquire it with lock.WithToken", h.Name(), lock.ErrNoToken))
+		return 0, fmt.Errorf("request under lock %q: %w; acquire it with lock.WithToken", h.Name(), lock.ErrNoToken)
 	}
-	r = r.Clone(r.Context())
-	r.Header.Set(Header, token.String())
-	return base.RoundTrip(r)
+	return token, nil
 }
 
 // Raiser keeps the highest token of each resource. For one in a database, call
