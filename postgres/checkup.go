@@ -12,6 +12,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/webroles"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
@@ -38,6 +39,15 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			all.add(false, "fencing tokens are unavailable: "+cause.Error(), "only locks without a token work", "GRANT EXECUTE on a revoked function; on Aurora set rds.logical_replication, or use a transaction lock")
 		}
 		status.check(&all)
+		revokes, err := pgconnect.Query(ctx, c, webroles.OpenTables)
+		if isCode(err, insufficientPrivilege) {
+			all = append(all, checkup.Unchecked("could not read who may use the fence's table", err.Error(), grantIt))
+		} else if err != nil {
+			return err
+		}
+		for _, row := range revokes {
+			all = append(all, webroles.Finding(row[0]))
+		}
 		proxy, err = detectPgpool(ctx, plainConn{c})
 		return err
 	})
@@ -53,6 +63,8 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	}
 	return append(all, st.checkPrimaries(ctx)...), nil
 }
+
+const grantIt = "grant that permission, or run the check as a user who has it"
 
 type findingList []checkup.Finding
 
@@ -88,7 +100,7 @@ func (s *serverStatus) read(ctx context.Context, c *pgconn.PgConn, all *findingL
 	for _, q := range questions {
 		switch rows, err := pgconnect.Query(ctx, c, "SELECT "+q.sql); {
 		case isCode(err, insufficientPrivilege):
-			*all = append(*all, checkup.Unchecked("could not read "+q.about, err.Error(), "grant that permission, or run the check as a user who has it"))
+			*all = append(*all, checkup.Unchecked("could not read "+q.about, err.Error(), grantIt))
 		case err != nil:
 			return err
 		case len(rows) == 1:

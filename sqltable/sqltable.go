@@ -66,7 +66,8 @@ func (d Dialect) statements() (*leasetable.Dialect, error) {
 	return dialects[d], nil
 }
 
-// Schema returns the statement that creates the table, for your own migrations.
+// Schema returns the statement that creates the table, for your own migrations. On Postgres it is a DO
+// block, which also revokes the rights of Supabase's roles anon and authenticated, as New does.
 func (d Dialect) Schema(o Options) (string, error) {
 	dialect, err := d.statements()
 	if err != nil {

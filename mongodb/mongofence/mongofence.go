@@ -47,7 +47,8 @@ import (
 // errors, which it may wrap. A Write or Raise within write returns [lock.ErrInvalid]: use Check.
 //
 // If ctx ends before the commit, Write rolls back. It waits up to 5 s longer for the answer to a
-// commit that was sent, and returns [fence.ErrUnconfirmed] if none comes.
+// commit that was sent, and returns [fence.ErrUnconfirmed] if none comes. So it does if write has
+// ended the session's transaction itself, and then fails.
 //
 // A writer with a greater token ends the transaction instead of waiting for it, if both log in
 // as the same user. On a standalone server, Write returns [lock.ErrUnsupported].

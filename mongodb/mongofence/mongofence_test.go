@@ -135,6 +135,7 @@ func TestWrite_ReplicaSet_Extra(t *testing.T) {
 		{"late kill spares pooled sessions", lateKill},
 		{"client settings are ignored", clientSettings},
 		{"failure rolls back", rollback},
+		{"own commit is unconfirmed", ownCommit},
 		{"misuse fails at once", misuse},
 		{"retries write once", retries},
 		{"ctx ends during the commit", endDuringCommit},
@@ -163,6 +164,17 @@ func TestWrite_Standalone_IsUnsupported_Extra(t *testing.T) {
 	wantError(t, Write(soon(t), s.Database, "a", 1, s.sell), lock.ErrUnsupported, "standalone")
 	s.wantCount(t, "sales", 0)
 	s.wantCount(t, collectionName, 0)
+}
+
+// The second error is one after which Write calls its function again.
+func ownCommit(t *testing.T, s *shop) {
+	for i, own := range []error{errors.New("later step failed"), mongo.CommandError{Labels: []string{labelTransient}}} {
+		err := Write(within(t, 10*time.Second), s.Database, "a", 1, func(ctx context.Context) error {
+			return errors.Join(s.sell(ctx), mongo.SessionFromContext(ctx).CommitTransaction(ctx), own)
+		})
+		wantError(t, err, fence.ErrUnconfirmed, own.Error())
+		s.wantCount(t, "sales", int64(i+1))
+	}
 }
 
 func firstUse(t *testing.T, s *shop) {

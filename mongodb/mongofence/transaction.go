@@ -108,11 +108,15 @@ func (w *writer) attempt(ctx, lasting context.Context, body func(context.Context
 		return explain(w.resource, err)
 	}
 	defer w.rollBack(lasting)
-	if err := body(mongo.NewSessionContext(context.WithValue(ctx, writerKey{}, w), w.session)); err != nil {
-		return err
+	err := body(mongo.NewSessionContext(context.WithValue(ctx, writerKey{}, w), w.session))
+	if err == nil {
+		err = explain(w.resource, ctx.Err())
 	}
-	if err := ctx.Err(); err != nil {
-		return explain(w.resource, err)
+	if err != nil && !w.session.TransactionRunning() {
+		return fencewrite.EndedByWrite(w.resource, err)
+	}
+	if err != nil {
+		return err
 	}
 	return w.commit(lasting)
 }

@@ -66,6 +66,7 @@ var tests = map[string]func(t *testing.T, d *database){
 	"tokens are compared":    tokensAreCompared,
 	"wrapped transaction":    wrappedTransaction,
 	"rollback":               rollback,
+	"statement commits":      statementCommits,
 	"missing table":          missingTable,
 	"migrate at once":        migrateAtOnce,
 	"parallel requests":      parallelRequests,
@@ -199,6 +200,27 @@ func rollback(t *testing.T, d *database) {
 	must(t, d.check(ctx, "r", 3)) // nothing was seen of 9
 	if err := d.check(ctx, "r", 2); !errors.Is(err, fence.ErrStale) {
 		t.Errorf("2 after 3: %v", err)
+	}
+}
+
+func statementCommits(t *testing.T, d *database) {
+	soldOut := errors.New("sold out")
+	commits := map[string]bool{"SELECT 1": false, "SELECT 1 FROM missing": false}
+	if d.driver != "sqlite" {
+		commits["COMMIT"] = true
+		commits["CREATE TABLE report (n INT)"] = d.driver == "mysql"
+	}
+	for statement, want := range commits {
+		before := d.stock(t)
+		err := d.Write(t.Context(), d.DB, "r", 1, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(t.Context(), "UPDATE stock SET n = n - 1")
+			must(t, err)
+			_, err = tx.ExecContext(t.Context(), statement)
+			return errors.Join(soldOut, err)
+		})
+		if written := d.stock(t) != before; !errors.Is(err, soldOut) || written != want || errors.Is(err, fence.ErrUnconfirmed) != want {
+			t.Errorf("%s: written: %v, with the error %v", statement, written, err)
+		}
 	}
 }
 

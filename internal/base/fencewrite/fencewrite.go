@@ -21,8 +21,22 @@ func Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // Unconfirmed wraps the error of a write to which no answer came.
 func Unconfirmed(resource string, err error) error {
-	if errors.Is(err, context.Canceled) { // which a fenced Do would take for a write that the lock's end prevented
+	if errors.Is(err, context.Canceled) { // which callers take for a write that was prevented
 		return fmt.Errorf("fence %q: %w: %v", resource, ErrUnconfirmed, err)
 	}
 	return fmt.Errorf("fence %q: %w: %w", resource, ErrUnconfirmed, err)
 }
+
+// EndedByWrite wraps the error of a write whose transaction the user's function has ended. It
+// matches ErrUnconfirmed, because drivers do not tell whether that function committed.
+func EndedByWrite(resource string, err error) error {
+	return fmt.Errorf("fence %q: %w: %w", resource, endedByWriteError{}, err)
+}
+
+type endedByWriteError struct{}
+
+func (endedByWriteError) Error() string {
+	return "the function has ended the transaction with Commit, Rollback or a statement, so it may have written: remove that call, even a deferred one, because Write ends the transaction itself"
+}
+
+func (endedByWriteError) Unwrap() error { return ErrUnconfirmed }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/webroles"
 )
 
 var _ checkup.Patient = (*Store)(nil)
@@ -40,6 +41,15 @@ func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 		})
 	}
 	all = append(all, t.checkRisks(ctx)...)
+	if t.hasWebRoles {
+		revokes, err := query(ctx, t, scanOne[string], webroles.OpenTables)
+		if err != nil {
+			return all, err
+		}
+		for _, revoke := range revokes {
+			all = append(all, webroles.Finding(revoke))
+		}
+	}
 	neighbors, err := query(ctx, t, scanOne[int64], t.dialect.neighbors, t.name.schema, t.name.table)
 	if err != nil {
 		return all, err

@@ -1,6 +1,10 @@
 package leasetable
 
-import "time"
+import (
+	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/webroles"
+)
 
 // Dialect has what differs between databases.
 type Dialect struct {
@@ -13,8 +17,8 @@ type Dialect struct {
 	ifAbsent   string // ends an INSERT
 	grant      string // with the table and the user; "" if the database has no users
 
-	// server selects the default schema, the user, why the server is unusable, and why
-	// commits are not durable.
+	// server selects the default schema, the user, why the server is unusable, why commits are not
+	// durable, and whether the server has the roles of package webroles.
 	server string
 	// readOnly is true on a server that must not grant or renew locks.
 	readOnly string
@@ -45,7 +49,7 @@ var Postgres = &Dialect{
 	// Neon runs without fsync: its synchronous standby, walproposer, confirms what is on disk.
 	server: `SELECT 'public', quote_ident(current_user), '',
 		CASE WHEN current_setting('fsync') = 'on' OR current_setting('synchronous_standby_names') = 'walproposer' THEN ''
-		ELSE 'fsync is off' END`,
+		ELSE 'fsync is off' END, ` + webroles.Exist,
 	readOnly:  PostgresReadOnly,
 	neighbors: `SELECT count(*) FROM pg_catalog.pg_tables WHERE schemaname = ? AND tablename <> ?`,
 	durability: `SELECT 'the table is unlogged' FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -76,7 +80,7 @@ var MySQL = &Dialect{
 	server: `SELECT COALESCE(DATABASE(), ''), CONCAT(QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', 1)), '@', QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1))),
 		IF(@@autocommit, '', 'autocommit is off: add autocommit=1 to the DSN'),
 		CASE WHEN @@innodb_flush_log_at_trx_commit NOT IN (1, 3) THEN 'innodb_flush_log_at_trx_commit is not 1'
-		WHEN @@log_bin AND @@sync_binlog <> 1 THEN 'the binary log is on, and sync_binlog is not 1' ELSE '' END`,
+		WHEN @@log_bin AND @@sync_binlog <> 1 THEN 'the binary log is on, and sync_binlog is not 1' ELSE '' END, 0`,
 	readOnly:  MySQLReadOnly,
 	neighbors: `SELECT count(*) FROM information_schema.tables WHERE table_schema = ? AND table_name <> ?`,
 	durability: `SELECT CONCAT('the table has the engine ', engine, ', not InnoDB') FROM information_schema.tables
@@ -91,7 +95,7 @@ var SQLite = &Dialect{
 	columns:  "name TEXT NOT NULL PRIMARY KEY, version INTEGER NOT NULL, keep_until INTEGER NOT NULL, record TEXT NOT NULL, UNIQUE (keep_until, name)",
 	ifAbsent: "ON CONFLICT DO NOTHING",
 	server: `SELECT 'main', '', CASE file WHEN '' THEN 'each connection has its own in-memory database: use a file, or package memory' ELSE '' END,
-		CASE WHEN synchronous >= 2 THEN '' ELSE 'PRAGMA synchronous is below FULL' END
+		CASE WHEN synchronous >= 2 THEN '' ELSE 'PRAGMA synchronous is below FULL' END, 0
 		FROM pragma_database_list, pragma_synchronous WHERE name = 'main'`,
 	readOnly:  "(SELECT query_only FROM pragma_query_only)",
 	neighbors: `SELECT count(*) FROM sqlite_master WHERE ? = 'main' AND type = 'table' AND name <> ?`,

@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/storekit/webroles"
 )
 
 const defaultTable = "interlock_lease"
@@ -43,10 +44,14 @@ func (d *Dialect) quoted(n tableName) string {
 	return quote(n.schema) + "." + quote(n.table)
 }
 
-func (d *Dialect) createTable(n tableName) string {
+// createTable returns the statement that creates the table. If closed, it is safe on any server: see package webroles.
+func (d *Dialect) createTable(n tableName, closed bool) string {
 	statement := "CREATE TABLE IF NOT EXISTS " + d.quoted(n) + " (" + d.columns + ")"
-	if d == MySQL {
-		statement += " ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
+	switch {
+	case d == MySQL:
+		return statement + " ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
+	case d == Postgres && closed:
+		return webroles.CreateClosed(statement, d.quoted(n))
 	}
 	return statement
 }
@@ -57,7 +62,7 @@ func (d *Dialect) Schema(table string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return d.createTable(d.resolve(name, "")), nil
+	return d.createTable(d.resolve(name, ""), true), nil
 }
 
 // checkTable reads the table's columns, and finds out whether it survives a crash.
@@ -82,10 +87,10 @@ func (t *table) ensureTable(ctx context.Context) error {
 	if err := t.checkTable(ctx); !errors.Is(err, ErrNoTable) || t.pool.MustExist {
 		return err
 	}
-	createErr := t.execWithRetry(ctx, t.dialect.createTable(t.name))
+	createErr := t.execWithRetry(ctx, t.dialect.createTable(t.name, t.hasWebRoles))
 	if errclass.SQLState(createErr) == "3F000" { // there is no such schema
 		_ = t.execWithRetry(ctx, t.createSchema()) // the next statement shows whether there is one now
-		createErr = t.execWithRetry(ctx, t.dialect.createTable(t.name))
+		createErr = t.execWithRetry(ctx, t.dialect.createTable(t.name, t.hasWebRoles))
 	}
 	// If several processes create it at once, all but one may fail, and then find it.
 	err := t.checkTable(ctx)
@@ -115,7 +120,7 @@ func (t *table) createSchema() string {
 
 // remedy returns the statements with which an administrator sets the table up.
 func (t *table) remedy() string {
-	statements := t.dialect.createTable(t.name) + ";"
+	statements := t.dialect.createTable(t.name, t.hasWebRoles) + ";"
 	if t.dialect == Postgres && t.name.schema != "public" {
 		schema := t.dialect.quoted(tableName{table: t.name.schema})
 		statements = fmt.Sprintf("%s; GRANT USAGE ON SCHEMA %s TO %s; %s", t.createSchema(), schema, t.user, statements)

@@ -11,9 +11,12 @@ import (
 
 // checkServer finds out what the server and the driver can do.
 func (t *table) checkServer(ctx context.Context) error {
-	type server struct{ schema, user, unusable, volatile string }
+	type server struct {
+		schema, user, unusable, volatile string
+		hasWebRoles                      bool
+	}
 	rows, err := queryWithRetry(ctx, t, func(row Scanner) (s server, err error) {
-		err = row.Scan(&s.schema, &s.user, &s.unusable, &s.volatile)
+		err = row.Scan(&s.schema, &s.user, &s.unusable, &s.volatile, &s.hasWebRoles)
 		return s, err
 	}, t.dialect.server)
 	if err != nil {
@@ -24,6 +27,7 @@ func (t *table) checkServer(ctx context.Context) error {
 	}
 	s := rows[0]
 	t.name, t.user, t.volatile = t.dialect.resolve(t.name, s.schema), s.user, s.volatile
+	t.hasWebRoles = s.hasWebRoles
 	t.quoted, t.readOnlyIf = t.dialect.quoted(t.name), t.dialect.readOnly
 	switch {
 	case s.unusable != "":

@@ -30,6 +30,7 @@ type table struct {
 	readOnly       bool   // it was true at Open
 	volatile       string // why commits may not survive a crash
 	missing        bool   // there is no table, and this store only inspects
+	hasWebRoles    bool   // see package webroles
 	literals       bool   // the driver gets arguments in the statement's text
 	encrypted      bool   // such a driver reached Postgres with TLS
 	keyedByName    bool   // name is the primary key of MySQL's table
