@@ -19,8 +19,10 @@ type Postgres struct{ DB *sql.DB }
 
 // Migrate creates the tables that are missing.
 func (p Postgres) Migrate(ctx context.Context) error {
-	_, err := p.DB.ExecContext(ctx, schema)
-	return err
+	if _, err := p.DB.ExecContext(ctx, schema); err != nil {
+		return err
+	}
+	return fence.Postgres.Migrate(ctx, p.DB)
 }
 
 // Load returns the stock of each known SKU, and how much of it the order has reserved. It records the

@@ -9,9 +9,3 @@ CREATE TABLE IF NOT EXISTS reservations (
     quantity integer NOT NULL CHECK (quantity > 0),
     PRIMARY KEY (order_id, sku)
 );
-
--- The highest fencing token seen for each resource, as in fence.Postgres.Schema().
-CREATE TABLE IF NOT EXISTS interlock_fence (
-    resource bytea  PRIMARY KEY,
-    token    bigint NOT NULL
-);

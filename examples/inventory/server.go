@@ -101,9 +101,13 @@ func httpStatus(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, ErrOutOfStock), errors.Is(err, ErrConflict):
 		return http.StatusConflict
-	case errors.Is(err, lock.ErrLost), errors.Is(err, fence.ErrUnconfirmed):
+	case errors.Is(err, fence.ErrUnconfirmed):
 		return http.StatusInternalServerError // the write may have been committed
-	case errors.Is(err, errBusy), errors.Is(err, fence.ErrStale), errors.Is(err, lock.ErrHeld), errors.Is(err, lock.ErrUnavailable):
+	case errors.Is(err, fence.ErrStale): // which may match ErrLost too
+		return http.StatusServiceUnavailable // the request's only write was refused
+	case errors.Is(err, lock.ErrLost):
+		return http.StatusInternalServerError
+	case errors.Is(err, errBusy), errors.Is(err, lock.ErrHeld), errors.Is(err, lock.ErrUnavailable):
 		return http.StatusServiceUnavailable // nothing was written, so another instance may try
 	}
 	return http.StatusInternalServerError

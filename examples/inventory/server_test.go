@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/fence"
 )
 
 // stalled is a Repository without stock, whose Load waits for ctx if the SKU begins with "hot".
@@ -113,5 +115,12 @@ func TestServe_InvalidCart_IsRefused(t *testing.T) {
 		if w := postCart(t.Context(), server, form); w.Code != http.StatusBadRequest {
 			t.Errorf("%.20q got %d, %q; want 400", form, w.Code, w.Body)
 		}
+	}
+}
+
+// A holder that is refused as stale often learns of its loss too.
+func TestHTTPStatus_StaleAndLost_InvitesARetry(t *testing.T) {
+	if got := httpStatus(errors.Join(lock.ErrLost, fence.ErrStale)); got != http.StatusServiceUnavailable {
+		t.Errorf("got %d, want 503", got)
 	}
 }

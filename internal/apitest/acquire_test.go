@@ -17,6 +17,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
+	"github.com/interlock-go/lock/memory"
 )
 
 func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
@@ -602,4 +603,35 @@ func TestAcquireWithAnEndedCtx(t *testing.T) {
 	wantErr(t, "Close", l.Close())
 	_, err = l.Acquire(ctx, "n")
 	wantErr(t, "Acquire after Close", err, context.Canceled, lock.ErrClosed)
+}
+
+func TestAcquire_ReaderInsideItsReadLock_SaysWhyItWaits(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		s := memory.NewStore()
+		l := lockerOn(t, s, lock.Logger(slog.New(slog.NewTextHandler(&out, nil))))
+		outer, err := lock.All(t.Context(), l, []string{"n", "z"}, lock.Shared())
+		expect.OK(t, err)
+		ctx, cancel := outer.Join(t.Context())
+		defer cancel()
+		read := func() error { // under a further lock
+			return lock.Do(ctx, l, "other", func(ctx context.Context, _ *lock.Handle) error {
+				return lock.Do(ctx, l, "n", func(context.Context, *lock.Handle) error { return nil }, lock.Shared(), lock.MaxWait(time.Second))
+			})
+		}
+		warnings := func() int {
+			synctest.Wait()
+			return strings.Count(out.String(), "locks are not reentrant")
+		}
+		if err := read(); err != nil || warnings() != 0 {
+			t.Errorf("without a writer: got %v and the log %q", err, out.String())
+		}
+		writer := inMemory(t, s)
+		go func() { _, _ = writer.Acquire(t.Context(), "n", lock.MaxWait(time.Minute)) }()
+		time.Sleep(time.Second)
+		if err := read(); !errors.Is(err, lock.ErrHeld) || !strings.Contains(err.Error(), "not reentrant") || warnings() != 1 {
+			t.Errorf("behind a writer: got %v and the log %q", err, out.String())
+		}
+		time.Sleep(time.Minute)
+	})
 }

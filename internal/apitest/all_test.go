@@ -101,23 +101,23 @@ func TestAllOrNone(t *testing.T) {
 	})
 }
 
+// The first lock never lasts until the second is granted, and no time goes into waiting for a holder.
+func TestAll_KeepsStartingOver_FailsAfterMaxWait(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		l := slow{inMemory(t, memory.NewStore())}
+		_, err := lock.All(t.Context(), l, []string{"a", "b"}, lock.MaxHold(time.Second/2), lock.MaxWait(5*time.Second))
+		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrLost) || !strings.Contains(err.Error(), "waited 5s") {
+			t.Errorf("%v, want ErrUnavailable after 5s", err)
+		}
+	})
+}
+
 // slow is a Locker whose Acquire takes a second.
 type slow struct{ lock.Locker }
 
 func (s slow) Acquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
 	defer time.Sleep(time.Second)
 	return s.Locker.Acquire(ctx, name, opts...)
-}
-
-// TestAllTooSlow: the error is as MaxWait says, also if the first locks took all the time.
-func TestAllTooSlow(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		l := slow{inMemory(t, memory.NewStore())}
-		_, err := lock.All(t.Context(), l, []string{"a", "b"}, lock.MaxWait(time.Second/2))
-		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), `acquire "b" on memory: waited 500ms`) {
-			t.Errorf("%v, want ErrUnavailable after 500ms", err)
-		}
-	})
 }
 
 // TestAllLosesOne: a lock that is lost while the next is waited for is taken again;

@@ -97,7 +97,8 @@ func TestDoAll_OneLockLost_ReturnsAsDoDoes(t *testing.T) {
 					wantErr(t, "the cause", context.Cause(ctx), lock.ErrLost)
 					return result
 				})
-				if !errors.Is(err, result) || errors.Is(err, lock.ErrLost) != errors.Is(result, context.Canceled) {
+				wantLost := result != nil && !errors.Is(result, fence.ErrUnconfirmed)
+				if !errors.Is(err, result) || errors.Is(err, lock.ErrLost) != wantLost {
 					t.Errorf("got %v after the function returned %v", err, result)
 				}
 				if err != nil && !strings.Contains(err.Error(), `"`+name+`"`) {
@@ -237,6 +238,47 @@ func TestDoAll_OutageAfterAShortWait_IsUnavailable(t *testing.T) {
 		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrHeld) {
 			t.Errorf("got %v, want only an outage", err)
 		}
+		time.Sleep(time.Minute)
+	})
+}
+
+// The store takes few claims in a call, so tries queue behind each other for many round trips.
+func TestDoAll_FreeNamesOutlastMaxWait_Succeeds(t *testing.T) {
+	const maxWait = roundTrip + roundTrip/4
+	nothing := func(context.Context, map[string]lock.Token) error { return nil }
+	for _, c := range []struct{ wrapped, explicit, firstIsHeld bool }{{}, {explicit: true}, {wrapped: true}, {firstIsHeld: true}, {true, true, true}} {
+		virtualtime.Test(t, func(t *testing.T) {
+			s, names, limit := distant(memory.NewStore()), numberedNames(600), maxWait
+			s.calls = 4
+			if c.firstIsHeld { // which leaves less than a round trip of MaxWait
+				limit = time.Second + roundTrip + roundTrip/2
+				holdFor(t, inMemory(t, s.Store), slices.Min(names), time.Second)
+			}
+			l, opts := lockerOn(t, s, lock.MaxWait(limit)), []lock.Option(nil)
+			if c.explicit {
+				l, opts = lockerOn(t, s), append(opts, lock.MaxWait(limit))
+			}
+			if c.wrapped {
+				l = wrapper{l}
+			}
+			began := time.Now()
+			if err := fencedOn(t, l).DoAll(t.Context(), names, nothing, opts...); err != nil || time.Since(began) < limit {
+				t.Errorf("%+v: got %v after %v, want success after more than %v", c, err, time.Since(began), limit)
+			}
+		})
+	}
+}
+
+func TestDoAll_StoreIsSilentAfterTheFirstName_FailsAfterMaxWait(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := distant(memory.NewStore())
+		s.silentFor(time.Minute, "b", "c")
+		began := time.Now()
+		err := doCart(t, lockerOn(t, s, lock.MaxWait(time.Second)), context.Cause)
+		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrHeld) || errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want only an outage", err)
+		}
+		wantElapsed(t, began, time.Second, time.Second+5*roundTrip) // with the first lock and its release
 		time.Sleep(time.Minute)
 	})
 }

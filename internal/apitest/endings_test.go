@@ -50,7 +50,7 @@ var endings = []struct {
 
 	{"lose", "nil", [...]string{"lost", "nil", "again", "again"}},
 	{"lose", "canceled", [...]string{"err lost", "err lost", "again", "again"}},
-	{"lose", "killed", [...]string{"err lost", "err (lost)", "again", "again"}},
+	{"lose", "killed", [...]string{"err lost", "err lost", "again", "again"}},
 	{"lose", "unconfirmed", [...]string{"err (lost)", "err (lost)", "again", "again"}},
 
 	{"cancel", "nil", [...]string{"nil", "nil", "nil", "nil"}},
@@ -70,10 +70,10 @@ var endings = []struct {
 	{"close cancel", "killed", [...]string{"err", "err", "err", "nil logged"}},
 
 	{"lose cancel", "nil", [...]string{"lost", "nil", "nil", "nil"}},
-	{"lose cancel", "canceled", [...]string{"err lost", "err (lost)", "nil", "nil"}},
-	{"cancel lose", "killed", [...]string{"err lost", "err (lost)", "nil", "nil"}},
-	{"lose close", "killed", [...]string{"err lost", "err (lost)", "closed", "closed"}},
-	{"close lose", "killed", [...]string{"err lost", "err (lost)", "err closed", "closed logged"}},
+	{"lose cancel", "canceled", [...]string{"err lost", "err lost", "nil", "nil"}},
+	{"cancel lose", "killed", [...]string{"err lost", "err lost", "nil", "nil"}},
+	{"lose close", "killed", [...]string{"err lost", "err lost", "closed", "closed"}},
+	{"close lose", "killed", [...]string{"err lost", "err lost", "err closed", "closed logged"}},
 }
 
 // lockedCall runs fn under the lock "n".
