@@ -133,7 +133,7 @@ func (cs *claimState) unlink() {
 	cs.label = nil
 	if first == nil {
 		delete(s.locks, cs.key)
-		s.quota++
+		s.quota = min(s.quota+1, s.maxQuota)
 		return
 	}
 	first.inDoubt = first.inDoubt || cs.inDoubt

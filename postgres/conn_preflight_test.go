@@ -22,7 +22,7 @@ func TestOpenNamesRevokedFunctions(t *testing.T) {
 	s := own(t)
 	admin, url := poolOf(t, s.URL()), strings.Replace(s.URL(), "postgres@", "app@", 1)
 	execAll(t, admin, "CREATE ROLE app LOGIN")
-	texts := []string{timeline, holders.sql, holderIDs.sql, lockQuota.sql, becomeFirst.sql, exclusiveMode.block.sql, sharedMode.block.sql, sharedMode.take.sql, takeFenced.sql, findBackend, terminateSQL(1)}
+	texts := []string{timeline, holders.sql, holderIDs.sql, reserveEntries.sql, becomeFirst.sql, exclusiveMode.block.sql, sharedMode.block.sql, sharedMode.take.sql, takeFenced.sql, findBackend, terminateSQL(1)}
 	for _, op := range opStatements {
 		texts = append(texts, op.many.sql)
 	}

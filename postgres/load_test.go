@@ -175,7 +175,6 @@ func TestReleasedLocksReserveNoRoom(t *testing.T) {
 			must(t, h.Release(t.Context()))
 		}
 	}
-	time.Sleep(2 * quotaMaxAge) // their last checks are out of date
 	total := 0
 	for i, l := range lockers {
 		total += len(fill(l, i))

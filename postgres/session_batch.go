@@ -113,10 +113,9 @@ func (s *session) do(ctx context.Context, claims []*driver.Claim) {
 // changeLocks sends statements until each claim is held or gone. That takes one exchange, unless a
 // claim is blocked or must be undone.
 func (s *session) changeLocks(ctx context.Context, claims []*driver.Claim) (err error) {
-	entries, size := s.measureBatch(claims)
-	quotaErr := s.reserveQuota(ctx, entries)
+	size := s.measureBatch(claims)
 	for unblocked := true; unblocked && err == nil; {
-		err = s.submit(ctx, size, func() bool { return s.writeBatch(claims, quotaErr) }, (*session).applyResults)
+		err = s.submit(ctx, size, func() bool { return s.writeBatch(claims) }, (*session).applyResults)
 		if err == nil {
 			unblocked, err = s.awaitClaims(ctx, claims)
 		}
@@ -131,17 +130,17 @@ func (s *session) changeLocks(ctx context.Context, claims []*driver.Claim) (err 
 	return err
 }
 
-// measureBatch returns upper bounds on the lock table entries and parameter bytes for claims.
-func (s *session) measureBatch(claims []*driver.Claim) (entries, size int) {
+// measureBatch returns an upper bound on the parameter bytes for claims.
+func (s *session) measureBatch(claims []*driver.Claim) (size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range claims {
 		if c.Op == driver.Take {
-			entries++
+			size += numberSize // for holdersIfRefused
 		}
 		size += c.Data.(*claimState).size()
 	}
-	return entries, size + entries*numberSize // for holdersIfRefused
+	return size
 }
 
 // size returns the parameter bytes of the claim's key, queue key and label. s.mu is held.
@@ -166,16 +165,17 @@ func (s *session) awaitClaims(ctx context.Context, claims []*driver.Claim) (unbl
 	return unblocked, err
 }
 
-// writeBatch writes the statements for claims, and reports whether there are any. If quotaErr is not
-// nil, no locks are taken. Only a claim in claimHeld is unlocked: otherwise an earlier Free may have
-// unlocked its key, and another claim on the session may hold that key now.
-func (s *session) writeBatch(claims []*driver.Claim, quotaErr error) bool {
+// writeBatch writes the statements for claims, and reports whether there are any. Only a claim in
+// claimHeld is unlocked: otherwise an earlier Free may have unlocked its key, and another claim on the
+// session may hold that key now.
+func (s *session) writeBatch(claims []*driver.Claim) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cause != nil { // keepAliveLoop has ended the session meanwhile
 		return false
 	}
 	states := s.out.claims[:0]
+	quota := s.quota
 	var tried []int64 // the keys of callers that will not wait, and so need a HeldError
 	// Tries are planned first, because a planned release would block a try for the same key.
 	for _, c := range claims {
@@ -183,7 +183,7 @@ func (s *session) writeBatch(claims []*driver.Claim, quotaErr error) bool {
 			continue
 		}
 		cs := c.Data.(*claimState)
-		mustTry := cs.planAcquire(quotaErr)
+		mustTry := cs.planAcquire()
 		if mustTry {
 			states = append(states, cs)
 			if !c.Queue && !slot.IsInternal(c.Name) {
@@ -191,6 +191,7 @@ func (s *session) writeBatch(claims []*driver.Claim, quotaErr error) bool {
 			}
 		}
 	}
+	s.writeReservation(quota)
 	for _, c := range claims {
 		cs := c.Data.(*claimState)
 		freeNow := c.Op == driver.Free && c.Keep == 0
@@ -253,9 +254,15 @@ func (x *exchange) addEach(states []*claimState, number func(*claimState) int64)
 // free session-level locks. A reply that arrives after the session has ended is ignored.
 func (s *session) applyResults(x *exchange) {
 	err := classifyError(x.err)
-	holderRows := x.rowsOf(holdersIfRefused) // it is the last statement
-	if got := len(x.rows) - len(holderRows); err == nil && got != len(x.claims) {
-		err = fmt.Errorf("unexpected reply: got %d rows, want %d", got, len(x.claims))
+	reservation, holderRows := x.rowsOf(reserveEntries), x.rowsOf(holdersIfRefused) // the first and the last statement
+	rows := x.rows[len(reservation) : len(x.rows)-len(holderRows)]
+	if err == nil && len(rows) != len(x.claims) {
+		err = fmt.Errorf("unexpected reply: got %d rows, want %d", len(rows), len(x.claims))
+	}
+	var quota int
+	var fullErr error
+	if len(reservation) > 0 {
+		quota, fullErr = s.parseReservation(reservation[0])
 	}
 	var table lockTable
 	if len(holderRows) > 0 {
@@ -273,10 +280,10 @@ func (s *session) applyResults(x *exchange) {
 		if err != nil {
 			cs.applyError(err)
 		} else {
-			if cs.op == opHandOff && x.rows[i] == passed {
+			if cs.op == opHandOff && rows[i] == passed {
 				passedOn = cs
 			}
-			cs.applyRow(x.rows[i], table)
+			cs.applyRow(rows[i], table, fullErr)
 		}
 		if cs.phase.inFlight() {
 			unwanted = append(unwanted, cs)
@@ -284,6 +291,9 @@ func (s *session) applyResults(x *exchange) {
 		} else if cs.abandoned {
 			abandoned = append(abandoned, cs)
 		}
+	}
+	if len(reservation) > 0 {
+		s.quota = quota // last, since each refused try has added to it
 	}
 	s.mu.Unlock()
 	clear(x.claims)
@@ -299,8 +309,9 @@ func (s *session) applyResults(x *exchange) {
 }
 
 // applyRow applies the server's answer for one claim. A successful try makes the claim a holder; if
-// the claim was abandoned meanwhile, its release is planned at once. s.mu is held.
-func (cs *claimState) applyRow(row string, table lockTable) {
+// the claim was abandoned meanwhile, its release is planned at once. Unless fullErr is nil, it is the
+// reason for a refusal. s.mu is held.
+func (cs *claimState) applyRow(row string, table lockTable, fullErr error) {
 	switch {
 	case cs.phase == claimUndoing:
 		cs.setPhase(claimGone)
@@ -310,6 +321,7 @@ func (cs *claimState) applyRow(row string, table lockTable) {
 		}
 		cs.settle()
 	case row == "f": // the try was refused
+		cs.err = fullErr
 		cs.holderTTL = table.locks[cs.key].ttl
 		cs.settle()
 	default:

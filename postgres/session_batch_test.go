@@ -143,18 +143,18 @@ func TestBatch_FailedReadersLeaveTheLockToTheLast(t *testing.T) {
 func TestPlanAcquire_ReadersWaitForAnUndo(t *testing.T) {
 	s := &session{locks: make(map[int64]*claimState)}
 	failed, refused, late := &claimState{s: s, shared: true}, &claimState{s: s, shared: true}, &claimState{s: s, shared: true}
-	failed.planAcquire(nil)
-	refused.planAcquire(nil)
+	failed.planAcquire()
+	refused.planAcquire()
 	failed.applyError(errTimeout)
-	if late.planAcquire(nil) {
+	if late.planAcquire() {
 		t.Fatal("a new reader puts off the undo")
 	}
-	refused.applyRow("f", lockTable{})
-	if refused.phase != claimUndoing || late.planAcquire(nil) {
+	refused.applyRow("f", lockTable{}, nil)
+	if refused.phase != claimUndoing || late.planAcquire() {
 		t.Fatalf("during the undo the phases are %d and %d", refused.phase, late.phase)
 	}
-	refused.applyRow("t", lockTable{})
-	if !late.planAcquire(nil) {
+	refused.applyRow("t", lockTable{}, nil)
+	if !late.planAcquire() {
 		t.Error("the reader is not sent after the undo")
 	}
 }
