@@ -204,15 +204,14 @@ func TestCluster(t *testing.T) {
 	t.Run("rights", func(t *testing.T) {
 		rules := append([]any{"acl", "setuser", "u", "reset", "on", ">pw", "~app:*", "&app:*", "+cluster|slots", "+command"}, asAny(rights)...)
 		must(t, admin.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error { return node.Do(ctx, rules...).Err() }))
-		lifeCycle(t, strings.Replace(clusterURL(c, "?prefix=app:"), "://", "://u:pw@", 1), true)
-		for _, want := range []int{1, 0} {
-			if got := openStore(t, strings.Replace(clusterURL(c, "?prefix=app:"), "://", "://u:pw@", 1)).Warnings(); len(got) != want {
-				t.Errorf("warnings %q, want %d about ASKING", got, want)
-			}
-			must(t, admin.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
-				return node.Do(ctx, "acl", "setuser", "u", "+asking").Err()
-			}))
+		url := strings.Replace(clusterURL(c, "?prefix=app:"), "://", "://u:pw@", 1)
+		if _, err := expect.Open(ctx, url); !errors.Is(err, lock.ErrRefused) || !strings.Contains(err.Error(), "+asking") {
+			t.Errorf("without ASKING: %v", err)
 		}
+		must(t, admin.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error {
+			return node.Do(ctx, "acl", "setuser", "u", "+asking").Err()
+		}))
+		lifeCycle(t, url, true)
 	})
 
 	t.Run("residue", func(t *testing.T) {
