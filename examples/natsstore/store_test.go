@@ -3,10 +3,12 @@
 package natsstore
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"os"
@@ -23,11 +25,16 @@ import (
 	"github.com/interlock-go/lock/conformance"
 )
 
-func TestConformance(t *testing.T) {
+func serverProgram(t *testing.T) string {
 	program, err := exec.LookPath(cmp.Or(os.Getenv("NATS_SERVER"), "nats-server"))
 	if err != nil {
 		t.Skipf("NOT RUN: %s needs nats-server on PATH, or its path in NATS_SERVER: %v", t.Name(), err)
 	}
+	return program
+}
+
+func TestConformance(t *testing.T) {
+	program := serverProgram(t)
 	conformance.Run(t, conformance.Subject{
 		// The suite runs this test again in child processes, so start the server only here.
 		Start: func(ctx context.Context) (*conformance.Server, error) {
@@ -37,6 +44,39 @@ func TestConformance(t *testing.T) {
 		// Maintenance is not set: the client cannot reconnect while DNS fails, and leaves a
 		// silent address too late.
 	})
+}
+
+// A server before 2.11 ignores the setting allow_msg_ttl, and so does this one behind its proxy.
+func TestOpen_MessagesCannotExpire_IsRefused(t *testing.T) {
+	srv, err := startServer(t.Context(), serverProgram(t), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer srv.Stop()
+	proxy, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	go func() {
+		client, err := proxy.Accept()
+		if err != nil {
+			return
+		}
+		defer client.Close()
+		server, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(srv.URL, "nats://"))
+		if err != nil {
+			return
+		}
+		defer server.Close()
+		go io.Copy(client, server)
+		for lines := bufio.NewScanner(client); lines.Scan(); {
+			fmt.Fprint(server, strings.Replace(lines.Text(), `"allow_msg_ttl":true`, `"allow_msg_ttl":null`, 1), "\r\n")
+		}
+	}()
+	if _, err := lock.Open(t.Context(), "nats://"+proxy.Addr().String()+"?prefix=old"); !errors.Is(err, lock.ErrUnsupported) {
+		t.Errorf("got %v, want ErrUnsupported", err)
+	}
 }
 
 // server is a nats-server on loopback.
