@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	tickets "github.com/interlock-go/lock/internal/engine/ticket"
 )
 
 // The rules of tickets.
@@ -33,8 +34,8 @@ type jobs struct {
 	running []*jobRun
 	holders []jobHolder
 	tickets []*ticket
-	token   lock.Token   // the last of deployName
-	broken  []lock.Token // Break was called for their locks
+	token   lock.Token // the last of deployName
+	broken  []string   // the IDs of the claims for which Break was called
 }
 
 type jobHolder struct {
@@ -149,19 +150,23 @@ func (c *jobCaller) resume(ctx context.Context) {
 
 func (c *jobCaller) breakAtTimes(ctx context.Context) {
 	all, _ := lock.Inspect(ctx, c.locker, deployName)
-	if len(all) == 0 || all[0].Token == 0 || c.r.IntN(4) > 0 { // the rules tell locks apart by their tokens
+	if len(all) == 0 || all[0].Token == 0 || c.r.IntN(4) > 0 { // a waiter has no token
 		return
 	}
 	c.mu.Lock()
-	c.broken = append(c.broken, lock.Token(all[0].Token))
+	c.broken = append(c.broken, all[0].ID)
 	c.mu.Unlock()
 	c.history.note(deployName, "%s breaks token %d", c.who, all[0].Token)
 	err := lock.Break(ctx, c.locker, all[0])
 	c.history.note(deployName, "%s has broken it: %v", c.who, err)
 }
 
-// mayEnd reports whether the ticket's lock may end before its time. j.mu is held.
-func (j *jobs) mayEnd(t *ticket) bool { return t.releasing || slices.Contains(j.broken, t.token) }
+// mayEnd reports whether the ticket's lock may end before its time. A Break names a claim, which gets a
+// new token if its first grant expires before Acquire returns. j.mu is held.
+func (j *jobs) mayEnd(t *ticket) bool {
+	parsed, err := tickets.Parse(t.text)
+	return t.releasing || err == nil && slices.Contains(j.broken, parsed.ID)
+}
 
 // holds checks a new Handle against all others, and reports whether it is still trusted.
 func (c *jobCaller) holds(h *lock.Handle) bool {

@@ -67,6 +67,15 @@ func newEngineWorld(stores storesOf, flaw string, seed uint64) *world {
 
 func TestSimulator(t *testing.T) { simulate(t, (*world).run, memoryStores, engineSeeds) }
 
+// In about half of its runs, a delayed Break meets a claim that was granted again.
+func TestSimulator_BreakMeetsSecondGrant(t *testing.T) {
+	for range 8 {
+		if w := play(t, (*world).run, memoryStores, "", 14257898998417216246); w.broken != "" {
+			t.Fatalf("%s\n%s", w.broken, w.told)
+		}
+	}
+}
+
 func TestLeaseSimulator(t *testing.T) { simulate(t, (*world).run, leaseStores, leaseSeeds) }
 
 func simulate(t *testing.T, run scenario, stores storesOf, n uint64) {
