@@ -110,7 +110,7 @@ func TestParseURL_UnusualButMeant_IsAccepted(t *testing.T) {
 		`redis://h?owner=a?b=c&client_name="$HOSTNAME";`,
 		"redis://h?owner=docker:tcp://engine",
 		"redis://h?owner=https://ci/job?user=1",
-		"redis://h?prefix=bücher-商店-متجر-दुकान:",
+		"redis://h?prefix=bücher-магазин-متجر-दुकान:",
 		"redis://h?prefix=%C3%A9COLE%20&lock_prefix=%FF%FE",
 		"redis://h?prefix=env=prod,app=shop;eu",
 		"\ufeff 'redis://h?prefix=shop&'\u00a0\r\n",
@@ -142,7 +142,7 @@ func TestParseURL_LoginForEachHost(t *testing.T) {
 	if want := "redlock://:xxxxx@a,app:xxxxx@[::1]:6380,:xxxxx@c/1"; u.String() != want {
 		t.Errorf("prints as %s, want %s", u, want)
 	}
-	if hidden := hideSecrets(errors.New("first sec,ond@"), u); hidden.Error() != "xxxxx xxxxx" {
+	if hidden := hideSecrets(errors.New("first and sec,ond@"), u); hidden.Error() != "xxxxx and xxxxx" {
 		t.Errorf("an error shows %q", hidden)
 	}
 

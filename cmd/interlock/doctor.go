@@ -212,7 +212,7 @@ func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err erro
 		}
 	}
 	e.scheme = u.Scheme
-	log := report.New(report.Options{Quiet: true}).Logger() // the findings have the notes
+	log := report.New(report.Options{}).Logger()
 	params, err := settings.ReadParams(u)
 	if err != nil {
 		return nil, err

@@ -5,7 +5,7 @@
 //   - The path and the parameters that select locks may have no unreplaced variable, quote,
 //     invisible character, or separator of parameters.
 //   - Any other value may have anything but a parameter, which would not be set.
-//   - A [Typo] repeats nothing that could be part of a password.
+//   - An [Error] repeats nothing that could be part of a password.
 package urltypo
 
 import (
@@ -19,8 +19,8 @@ import (
 	"github.com/interlock-go/lock/internal/base/percent"
 )
 
-// Typo is a character that is probably not meant.
-type Typo struct {
+// Error is a typo: a character that is probably not meant.
+type Error struct {
 	Kind string // such as "a quote"
 	Char string // the character, or the first one of a variable
 	Text string // the variable or parameter that begins with Char; "" if it is unsafe to print
@@ -28,16 +28,16 @@ type Typo struct {
 	undecodable bool // the URL has never worked
 }
 
-// Quoted returns t.Char for a message.
-func (t *Typo) Quoted() string {
-	if t.Char == `"` {
+// Quoted returns e.Char for a message.
+func (e *Error) Quoted() string {
+	if e.Char == `"` {
 		return `'"'`
 	}
-	return strconv.QuoteToASCII(t.Char)
+	return strconv.QuoteToASCII(e.Char)
 }
 
-// Encoded returns the spelling of t.Char that says it is meant.
-func (t *Typo) Encoded() string { return percent.Encode(t.Char, "") }
+// Encoded returns the spelling of e.Char that says it is meant.
+func (e *Error) Encoded() string { return percent.Encode(e.Char, "") }
 
 // KeepLocks returns the remedy for a URL that is refused, but that earlier versions have accepted.
 func KeepLocks(how string) string {
@@ -45,27 +45,27 @@ func KeepLocks(how string) string {
 }
 
 // What names the typo, as in: a quote ("'").
-func (t *Typo) What() string {
-	if t.Text == "" {
-		return t.Kind + " (" + t.Quoted() + ")"
+func (e *Error) What() string {
+	if e.Text == "" {
+		return e.Kind + " (" + e.Quoted() + ")"
 	}
-	return t.Kind + " " + t.Text
+	return e.Kind + " " + e.Text
 }
 
 // Error continues a sentence whose subject is a part of the URL.
-func (t *Typo) Error() string {
-	what := "has " + t.What()
-	if t.Kind == misplaced {
+func (e *Error) Error() string {
+	what := "has " + e.What()
+	if e.Kind == misplaced {
 		what += ` (the first one follows a "?", and the others an "&")`
 	}
-	how := fmt.Sprintf("write %s as %s", t.Quoted(), t.Encoded())
+	how := fmt.Sprintf("write %s as %s", e.Quoted(), e.Encoded())
 	switch {
-	case t.undecodable:
+	case e.undecodable:
 		return what
-	case t.Char == "%": // it was decoded
+	case e.Char == "%": // it was decoded
 		how = `write the two letters after each "%" in lower case`
-	case t.Text != "" && !strings.HasSuffix(t.Text, cutShort):
-		how = fmt.Sprintf("write %q as %s", t.Text, percent.Encode(t.Text, "=_-.()"))
+	case e.Text != "" && !strings.HasSuffix(e.Text, cutShort):
+		how = fmt.Sprintf("write %q as %s", e.Text, percent.Encode(e.Text, "=_-.()"))
 	}
 	return what + ", so it would select other locks than intended: correct it; " + KeepLocks(how)
 }
@@ -76,8 +76,8 @@ const (
 )
 
 // InPath returns the first typo in a URL's path, or nil.
-func InPath(path string) *Typo {
-	for _, find := range []func(string) *Typo{findVariable, findCharacter, findParameter, findEnding} {
+func InPath(path string) *Error {
+	for _, find := range []func(string) *Error{findVariable, findCharacter, findParameter, findEnding} {
 		if typo := find(path); typo != nil {
 			return typo
 		}
@@ -86,7 +86,7 @@ func InPath(path string) *Typo {
 }
 
 // InParameter returns the first typo in a parameter's value, or nil.
-func InParameter(name, value string) *Typo {
+func InParameter(name, value string) *Error {
 	if selectsLocks(name) {
 		return InPath(value)
 	}
@@ -102,15 +102,15 @@ func InParameter(name, value string) *Typo {
 }
 
 // BeforeEncoding is InParameter for a text that will be percent-encoded, and become part of the value.
-func BeforeEncoding(name, text string) *Typo {
+func BeforeEncoding(name, text string) *Error {
 	decoded, _ := percent.Decode(text)
 	switch {
 	case !selectsLocks(name):
 		return nil
 	case strings.Contains(text, " #"):
-		return &Typo{Kind: "a comment", Char: "#"}
+		return &Error{Kind: "a comment", Char: "#"}
 	case InPath(text) == nil && InPath(decoded) != nil: // the advice for a URL was applied to the variable
-		return &Typo{Kind: "percent-encoding, which would be encoded again", Char: "%"}
+		return &Error{Kind: "percent-encoding, which would be encoded again", Char: "%"}
 	}
 	return InPath(text)
 }
@@ -130,11 +130,11 @@ var (
 	lastEscape = regexp.MustCompile(`^[^\\]*(\\r)?\\[nr]?$`)
 )
 
-func findVariable(s string) *Typo {
+func findVariable(s string) *Error {
 	const kind = "an unreplaced variable"
 	if found := windowsVariable.FindString(s); found != "" {
 		if decoded, ok := percent.Decode(s); !ok || !utf8.ValidString(decoded) {
-			return &Typo{Kind: kind, Char: "%", Text: found, undecodable: !ok}
+			return &Error{Kind: kind, Char: "%", Text: found, undecodable: !ok}
 		}
 	}
 	found := variable.FindString(s)
@@ -142,27 +142,27 @@ func findVariable(s string) *Typo {
 	case found == "":
 		return nil
 	case printableVariable.MatchString(found):
-		return &Typo{Kind: kind, Char: found[:1], Text: found}
+		return &Error{Kind: kind, Char: found[:1], Text: found}
 	case len(found) > 2 && found[1] == '{' && found[0] == '$':
-		return &Typo{Kind: kind, Char: "$", Text: found + cutShort}
+		return &Error{Kind: kind, Char: "$", Text: found + cutShort}
 	}
-	return &Typo{Kind: kind, Char: found[:1]}
+	return &Error{Kind: kind, Char: found[:1]}
 }
 
-func findCharacter(s string) *Typo {
+func findCharacter(s string) *Error {
 	for i, r := range s {
 		_, size := utf8.DecodeRuneInString(s[i:])
 		before, char, after := s[:i], s[i:i+size], s[i+size:]
 		switch {
 		case r == ' ' && before != "" && after != "":
 		case r == utf8.RuneError:
-			return &Typo{Kind: "a character of another encoding", Char: char}
+			return &Error{Kind: "a character of another encoding", Char: char}
 		case unicode.IsSpace(r):
-			return &Typo{Kind: "white space", Char: char}
+			return &Error{Kind: "white space", Char: char}
 		case isInvisible(r):
-			return &Typo{Kind: "an invisible character", Char: char}
+			return &Error{Kind: "an invisible character", Char: char}
 		case isQuote(r) && !isApostrophe(before, r, after):
-			return &Typo{Kind: "a quote", Char: char}
+			return &Error{Kind: "a quote", Char: char}
 		}
 	}
 	return nil
@@ -185,7 +185,7 @@ func isApostrophe(before string, r rune, after string) bool {
 	return (r == '\'' || r == '’') && unicode.IsLetter(previous) && unicode.IsLetter(next)
 }
 
-func findParameter(s string) *Typo {
+func findParameter(s string) *Error {
 	for _, m := range parameter.FindAllStringSubmatch(s, -1) {
 		separator, name := m[1], m[2]
 		mayBeLabels := separator == "," || separator == "&" // as in env=prod,app=shop
@@ -194,26 +194,26 @@ func findParameter(s string) *Typo {
 		}
 	}
 	if strings.Contains(s, "?") {
-		return &Typo{Kind: "a second question mark", Char: "?"}
+		return &Error{Kind: "a second question mark", Char: "?"}
 	}
 	return nil
 }
 
-func afterSeparator(separator, name string) *Typo {
+func afterSeparator(separator, name string) *Error {
 	_, size := utf8.DecodeRuneInString(separator)
-	typo := &Typo{Kind: misplaced, Char: separator[:size]}
+	typo := &Error{Kind: misplaced, Char: separator[:size]}
 	if IsParameter(name) {
 		typo.Text = separator + name + "="
 	}
 	return typo
 }
 
-func findEnding(s string) *Typo {
+func findEnding(s string) *Error {
 	if lastEscape.MatchString(s) {
-		return &Typo{Kind: "a backslash at its end", Char: `\`}
+		return &Error{Kind: "a backslash at its end", Char: `\`}
 	}
 	if last, _ := utf8.DecodeLastRuneInString(s); strings.ContainsRune(";,&；，", last) {
-		return &Typo{Kind: "a separator at its end", Char: string(last)}
+		return &Error{Kind: "a separator at its end", Char: string(last)}
 	}
 	return nil
 }

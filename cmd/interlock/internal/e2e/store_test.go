@@ -205,7 +205,7 @@ func TestBreakEndsTheWaitForMinHold(t *testing.T) {
 }
 
 func TestStoreWarningsReachStandardError(t *testing.T) {
-	url := "postgres://postgres@" + testserver.NeedPostgres(t, testserver.PostgresOptions{Own: true}).Addr() // no database
+	url := testserver.NeedEtcd(t, testserver.EtcdOptions{}).URL() + "?auto_sync_interval=30s"
 	mustPrint(t, 0, "interlock: warning: ", "run", "--url", url, "n", "--", "true")
 	mustPrint(t, 0, `"WARN"`, "run", "--json", "--url", url, "n", "--", "true")
 	mustPrint(t, exitcode.Free, "interlock: warning: ", "status", "--url", url, "n")

@@ -24,7 +24,6 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
 // Options are the flags that affect messages.
@@ -91,7 +90,7 @@ func (r *Reporter) Logger() *slog.Logger {
 	if r.log != nil {
 		return r.log
 	}
-	return slog.New(warningHandler{slog.DiscardHandler, r.Warnings, r.outages, &r.lastError, r.quiet})
+	return slog.New(warningHandler{slog.DiscardHandler, r.Warnings, r.outages, &r.lastError})
 }
 
 // warningHandler prints a Locker's warnings and notes about its store. It drops those about one
@@ -101,7 +100,6 @@ type warningHandler struct {
 	w         io.Writer
 	outages   chan<- struct{}
 	lastError *atomic.Pointer[string]
-	quiet     bool
 }
 
 func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
@@ -120,13 +118,10 @@ func (h warningHandler) Handle(_ context.Context, record slog.Record) error {
 			parts = append(parts, a.Value.String())
 		}
 	}
-	text := format.OneLine(strings.Join(parts, ": "))
-	if record.Level >= slog.LevelWarn {
-		text = "warning: " + text
-	} else if h.quiet || !checkup.IsNote(text) {
+	if record.Level < slog.LevelWarn {
 		return nil
 	}
-	_, err := fmt.Fprintln(h.w, "interlock: "+text)
+	_, err := fmt.Fprintln(h.w, "interlock: warning: "+format.OneLine(strings.Join(parts, ": ")))
 	return err
 }
 
