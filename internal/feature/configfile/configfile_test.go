@@ -46,6 +46,7 @@ func TestExpand(t *testing.T) {
 		{"${NO:-redis://:${V}@h?a=b}", "redis://:" + v + "@h?a=b"},
 		{"${DIR:-${NO}}", "/run/a"},
 		{"${NO:-{a}}", "{a}"},
+		{"redis://h?prefix=$${V}", "redis://h?prefix=%24{V}"},
 		{"${AGAIN} $V $$ $${V} $", "${V} $V $$ ${V} $"},
 	} {
 		if got, err := (source{env: env}).expand(c[0]); got != c[1] || err != nil {
