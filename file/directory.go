@@ -66,8 +66,8 @@ func isSameDir(a, b string) bool {
 	if a == b {
 		return true
 	}
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
+	infoA, errA := os.Stat(a) //nolint:gosec // the user's own environment names it
+	infoB, errB := os.Stat(b) //nolint:gosec // the same
 	if errA == nil && errB == nil {
 		return os.SameFile(infoA, infoB)
 	}

@@ -30,7 +30,7 @@ func TestDo_ReadingOfTheClock_IsRefused(t *testing.T) {
 		time.Sleep(10*time.Hour + 7*time.Minute + 3123456789)
 		l, now := locktest.New(t), time.Now()
 		for _, at := range []time.Time{
-			now, now.UTC(), now.Local(), now.In(tokyo), now.Round(0), now.Truncate(time.Millisecond), now.Add(-time.Second).UTC(),
+			now, now.UTC(), now.In(now.Location()), now.In(tokyo), now.Round(0), now.Truncate(time.Millisecond), now.Add(-time.Second).UTC(),
 			now.Add(-time.Hour), now.UTC().Add(time.Hour), now.UTC().AddDate(0, 0, -1),
 		} {
 			wantErr(t, once.Do(t.Context(), l, "job", at, mustNotRun(t)), lock.ErrInvalid)

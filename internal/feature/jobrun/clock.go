@@ -26,7 +26,7 @@ func (j Job) isClockReading() bool {
 	}
 	// Add keeps the monotonic reading of time.Now, but UTC, In and AddDate drop it. What remains
 	// then is the clock's nanoseconds, at a whole number of minutes from now.
-	monotonic := t != t.Round(0) //nolint:staticcheck // only == sees that reading
+	monotonic := t != t.Round(0) // only == sees that reading
 	wholeMinutes := (age - age.Round(time.Minute)).Abs() < callDelay
 	return finerThan(time.Second) && monotonic || finerThan(time.Microsecond) && wholeMinutes
 }

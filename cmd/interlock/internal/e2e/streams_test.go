@@ -107,11 +107,10 @@ func TestFullPipe_SlowReader_GetsTheMessage(t *testing.T) {
 		_, output := startStuck(t, "run", "--url", url, format, "n", "--", "true")
 		time.Sleep(1500 * time.Millisecond) // the reader's pause
 		expect.OK(t, output.SetReadDeadline(time.Now().Add(waitTimeout)))
-		lines := bufio.NewScanner(output)
-		for lines.Scan() && !strings.Contains(lines.Text(), "held") {
-		}
-		if err := lines.Err(); err != nil {
-			t.Errorf("%s: no message that the lock is held: %v", format, err)
+		for lines := bufio.NewScanner(output); !strings.Contains(lines.Text(), "held"); {
+			if !lines.Scan() {
+				t.Fatalf("%s: no message that the lock is held: %v", format, lines.Err())
+			}
 		}
 	}
 }
