@@ -32,6 +32,7 @@ var (
 	comment        = regexp.MustCompile(`(^|\s+)#.*`)
 	helpExamples   = regexp.MustCompile(`(?m)^Examples:\n((?:  .*\n)+)`)
 	cronOrSystemd  = regexp.MustCompile(`(?m)^(?:(?:[\d*/,-]+ +){5}|ExecStart=)(.*)`)
+	spacedWord     = regexp.MustCompile(`"([^",][^"]* [^"]*)"`)
 	execForm       = regexp.MustCompile(`(?m)(?:ENTRYPOINT|command:) \[(.*)\]`)
 )
 
@@ -45,7 +46,7 @@ func shellLines(language, block string) []string {
 			scripts = append(scripts, m[1])
 		}
 		for _, m := range execForm.FindAllStringSubmatch(block, -1) {
-			scripts = append(scripts, strings.NewReplacer(`"`, "", ", ", " ").Replace(m[1]))
+			scripts = append(scripts, strings.NewReplacer(`"`, "", ", ", " ").Replace(spacedWord.ReplaceAllString(m[1], "'$1'")))
 		}
 	}
 	return strings.Split(strings.ReplaceAll(strings.Join(scripts, "\n"), "\\\n", ""), "\n")
