@@ -91,10 +91,10 @@ var lockedCalls = []struct {
 		return lock.TryDo(ctx, l, "n", func(context.Context, *lock.Handle) error { return fn() })
 	}},
 	{"once", plainCall, func(ctx context.Context, l lock.Locker, fn func() error) error {
-		return once.Do(ctx, l, "n", time.Now(), func(context.Context, once.Run) error { return fn() })
+		return once.Do(ctx, l, "n", time.Now().Truncate(time.Hour), func(context.Context, once.Run) error { return fn() })
 	}},
 	{"once with a further lock", plainCall, func(ctx context.Context, l lock.Locker, fn func() error) error {
-		return once.TryDo(ctx, l, "job", time.Now(), func(context.Context, once.Run) error { return fn() }, once.Lock("n"))
+		return once.TryDo(ctx, l, "job", time.Now().Truncate(time.Hour), func(context.Context, once.Run) error { return fn() }, once.Lock("n"))
 	}},
 	{"fenced Do", fencedCall, func(ctx context.Context, l lock.Locker, fn func() error) error {
 		f, err := lock.Fenced(l, lock.FencingVolatile)
