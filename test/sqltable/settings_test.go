@@ -32,7 +32,7 @@ func TestTwoRolesShareOneTable(t *testing.T) {
 	_, err = lock.Open(bounded(t), d.as("worker"))
 	wantError(t, err, lock.ErrRefused, `TO worker`)
 	d.exec(t, "GRANT ALL ON interlock_lease TO worker")
-	_, err = open(t, d.as("worker")+"&search_path=worker").TryAcquire(bounded(t), "name")
+	_, err = open(t, d.as("worker")+"&search_path=worker&table=interlock_lease").TryAcquire(bounded(t), "name")
 	wantError(t, err, lock.ErrHeld, "")
 }
 

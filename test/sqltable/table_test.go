@@ -78,7 +78,8 @@ func (d *database) schema(t *testing.T) {
 	must(t, err)
 	d.exec(t, ddl)
 	token(t, open(t, d.with("table=Order")), "name")
-	table := strings.Fields(ddl)[5]
+	_, create, _ := strings.Cut(ddl, "CREATE TABLE IF NOT EXISTS ")
+	table := strings.Fields(create)[0]
 	if n := d.count(t, "SELECT count(*) FROM "+table); n != 1 {
 		t.Errorf("%s has %d rows, want 1", table, n)
 	}
