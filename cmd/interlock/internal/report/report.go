@@ -29,7 +29,7 @@ import (
 // Options are the flags that affect messages.
 type Options struct {
 	JSON  bool
-	Quiet bool // do not report that the lock is held, nor the store's notes
+	Quiet bool // do not report that the lock is held
 
 	// Background is for a command that holds a lock. Only Skipped, Warn and Fail then wait at all,
 	// and only for people.
@@ -93,7 +93,7 @@ func (r *Reporter) Logger() *slog.Logger {
 	return slog.New(warningHandler{slog.DiscardHandler, r.Warnings, r.outages, &r.lastError})
 }
 
-// warningHandler prints a Locker's warnings and notes about its store. It drops those about one
+// warningHandler prints a Locker's warnings about its store. It drops those about one
 // lock, whose outcome the command reports itself.
 type warningHandler struct {
 	slog.Handler
