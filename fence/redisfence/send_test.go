@@ -1,6 +1,7 @@
 package redisfence
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -19,24 +20,31 @@ import (
 
 var increment = New(`return redis.call('INCR', KEYS[1])`)
 
-// deaf is a connection that loses an answer, and calls a function before the client notices.
+// deaf is a connection that loses the answer to a script, and calls a function before the client
+// notices. It spares other commands, since a ClusterClient reloads its slots in the background.
 type deaf struct {
 	net.Conn
-	lose   *atomic.Pointer[func()]
-	broken bool
+	lose      *atomic.Pointer[func()]
+	meanwhile *func() // set once the connection is to break
+}
+
+func (d *deaf) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("evalsha")) {
+		d.meanwhile = d.lose.Swap(nil)
+	}
+	return d.Conn.Write(p)
 }
 
 func (d *deaf) Read(p []byte) (int, error) {
-	if d.broken {
-		return 0, io.EOF
-	}
 	n, err := d.Conn.Read(p)
-	if meanwhile := d.lose.Swap(nil); meanwhile != nil {
-		(*meanwhile)()
-		d.broken = true
-		return 0, io.EOF
+	if d.meanwhile == nil {
+		return n, err
 	}
-	return n, err
+	if err == nil {
+		(*d.meanwhile)()
+		_ = d.Close()
+	}
+	return 0, io.EOF
 }
 
 // tenant is a wrapper that changes the keys of scripts.
