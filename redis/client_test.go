@@ -45,7 +45,7 @@ func TestWrappedClusterWithoutInfo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, node := range c.Nodes {
-		rules := append([]any{"acl", "setuser", "u", "on", ">pw", "~interlock:*", "&interlock:*", "+cluster|slots", "+command", "+scan"}, asAny(rights)...)
+		rules := append([]any{"acl", "setuser", "u", "on", ">pw", "~interlock:*", "&interlock:*", "+cluster|slots", "+command", "+asking", "+scan"}, asAny(rights)...)
 		must(t, adminOf(t, node).Do(ctx, append(rules, "-info")...).Err())
 	}
 	client := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: c.Addrs(), Username: "u", Password: "pw"})
