@@ -68,10 +68,7 @@ func openGroup(ctx context.Context, g *needs.Group, opts []lock.SetupOption) (lo
 	l, err := private.OpenOrRetry(ctx, g.AssumedBackend(), []lock.SetupOption{g.Options}, func(ctx context.Context) (lock.Locker, error) {
 		return connect(ctx, g, opts)
 	})
-	if err != nil && !errors.As(err, new(*needs.EntryError)) {
-		err = needs.Error(err, g.Names...)
-	}
-	return l, err
+	return l, needs.NameOnce(err, g.Names...)
 }
 
 // connect makes one attempt to open the stores, and checks them.

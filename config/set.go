@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -87,6 +88,18 @@ func (s *Set) entry(name string) (*setEntry, error) {
 		return nil, needs.Error(fmt.Errorf("%w: not configured (have %s)", lock.ErrInvalid, needs.Quoted(slices.Sorted(maps.Keys(s.entries)))), name)
 	}
 	return e, nil
+}
+
+// Check calls [lock.Check] for all Lockers at the same time, for a readiness probe. Its error names each
+// entry whose store cannot grant a lock now, even one with start_if_down. If the service can work
+// without some entries, call lock.Check for the others instead.
+func (s *Set) Check(ctx context.Context) error {
+	if s == nil || s.entries == nil {
+		return fmt.Errorf("check set: %w: uninitialized Set: use Config.Open", lock.ErrInvalid)
+	}
+	return s.each(func(_ int, l *sharedLocker) error {
+		return needs.NameOnce(lock.Check(ctx, l.locker), l.names...)
+	})
 }
 
 // Close closes all Lockers at the same time, so it takes no longer than one of them, and

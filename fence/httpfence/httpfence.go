@@ -30,6 +30,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/base/fencewrite"
 )
 
 // Header is the header with the token, in decimal. A refusal has the highest token that the
@@ -43,8 +44,9 @@ const (
 // with the Handle's Context. It adds none to requests with another Context, or with
 // the header already set. If the lock has no token or is lost, the request fails.
 //
-// Under several locks, the token is that of the innermost, and proves nothing about what the
-// others guard: give such a request the other Handle's Context.
+// Under DoAll or Handles.Join with several tokens, the request fails with lock.ErrInvalid: set [Header] to
+// the token of the lock that guards it. Under nested locks, the token is that of the innermost, and
+// proves nothing about what the others guard: give such a request the other Handle's Context.
 //
 // A request with a token is sent once, even if it has an Idempotency-Key, unless its method is GET,
 // HEAD, OPTIONS or TRACE. If no answer comes, the error matches [fence.ErrUnconfirmed]. So it does if
@@ -66,7 +68,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	r = r.Clone(r.Context())
 	if !hasToken {
-		token, err := tokenOf(h)
+		token, err := tokenOf(r.Context(), h)
 		if err != nil {
 			if r.Body != nil {
 				_ = r.Body.Close()
@@ -81,13 +83,16 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return sendWrite(base, r)
 }
 
-func tokenOf(h *lock.Handle) (lock.Token, error) {
+func tokenOf(ctx context.Context, h *lock.Handle) (lock.Token, error) {
 	if err := h.Err(); err != nil {
 		return 0, err
 	}
 	token, ok := h.Token()
 	if !ok {
 		return 0, fmt.Errorf("request under lock %q: %w; acquire it with lock.WithToken", h.Name(), lock.ErrNoToken)
+	}
+	if several, _ := ctx.Value(fencewrite.SeveralTokensKey{}).(bool); several {
+		return 0, fmt.Errorf("request under lock %q and others: %w: set the header %s to the token of the lock that guards it", h.Name(), lock.ErrInvalid, Header)
 	}
 	return token, nil
 }

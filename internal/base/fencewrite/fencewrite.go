@@ -13,6 +13,10 @@ import (
 // ErrUnconfirmed is fence.ErrUnconfirmed.
 var ErrUnconfirmed = errors.New("write unconfirmed, outcome unknown")
 
+// SeveralTokensKey finds true in a Context whose innermost locks were taken together, and have tokens.
+// No single token can then be taken from it.
+type SeveralTokensKey struct{}
+
 // Outlast returns a Context that ends 5 s after ctx. Send a write with it. If a write ended
 // with the lock, its holder would not learn whether it was carried out.
 func Outlast(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -22,6 +22,14 @@ func Error(err error, names ...string) error {
 	return &EntryError{names, err}
 }
 
+// NameOnce is Error, but returns err as it is if that is nil, or names its entries already.
+func NameOnce(err error, names ...string) error {
+	if err == nil || errors.As(err, new(*EntryError)) {
+		return err
+	}
+	return Error(err, names...)
+}
+
 // EntryError is an error about some entries.
 type EntryError struct {
 	names []string

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/engine/fault"
 )
 
@@ -28,9 +29,6 @@ const (
 	// recordInterval is how often a busy pair sets the record again, since a store may lose it.
 	recordInterval = 10 * time.Second
 )
-
-// ProbeOwner is the owner label of the locks of doctor and evaluate, which do not switch the tokens.
-const ProbeOwner = "interlock:probe"
 
 // MoveRecord returns the name of the record that says when a pair last issued the tokens of the
 // backend to. The base tells one move from the next. Hosts may spell their URLs differently, so
@@ -54,7 +52,7 @@ func (s *Store) token(ctx context.Context, c *driver.Claim, ls *locks) (int64, e
 	}
 	first := tokenOf(ls.handles[0])
 	high, i := s.farHigher(first, tokenOf(ls.handles[1]))
-	if high == 0 || c.Owner == copyOwner || c.Owner == ProbeOwner {
+	if high == 0 || c.Owner == copyOwner || c.Owner == contract.ProbeOwner {
 		return first, nil
 	}
 	if i == 1 {

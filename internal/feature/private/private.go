@@ -20,6 +20,7 @@ var unexported = bridge.Private.(interface { //nolint:interfacebloat // a list o
 	NotOpen(l lock.Locker) error
 	Innermost(l lock.Locker) (lock.Locker, error)
 	LoggerOf(l lock.Locker) *slog.Logger
+	UntilClose(l lock.Locker) context.Context
 	PartsOf(l lock.Locker) (*Parts, error)
 	IsOwnerHidden(h *lock.Handle) bool
 	SkipMinHold(hs lock.Handles)
@@ -92,6 +93,10 @@ func StartMaxHold(hs lock.Handles) { unexported.StartMaxHold(hs) }
 
 // LoggerOf returns the [lock.Logger] of l, or nil.
 func LoggerOf(l lock.Locker) *slog.Logger { return unexported.LoggerOf(l) }
+
+// UntilClose returns a Context that ends when the Close of l begins, even if its store is not open yet.
+// It never ends if a wrapper has no Unwrap method.
+func UntilClose(l lock.Locker) context.Context { return unexported.UntilClose(l) }
 
 // IsOwnerHidden reports whether h is a leader's lock whose owner the store could not publish.
 func IsOwnerHidden(h *lock.Handle) bool { return unexported.IsOwnerHidden(h) }

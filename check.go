@@ -1,0 +1,95 @@
+package lock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+
+	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/engine/settings"
+)
+
+// Check returns nil if l can grant a lock now. Use it for a readiness probe, with a deadline in ctx.
+// Unlike [Inspect], it fails on a store that answers but takes no writes. Its errors are those of
+// TryAcquire, such as ErrUnavailable and ErrRefused, but never ErrHeld.
+//
+// Check takes and releases a lock of its own, with a fencing token if the store has them. So it costs
+// as much as one [TryDo], and concurrent calls share that cost. Observers, [List] and the wrappers of
+// l do not see this lock, and it does not switch the tokens of a move. A store that keeps the record of
+// a free lock for an hour, such as the SQL table, has about one for each process that checks at the
+// same moment. On a Redis Cluster, Check tests only one shard.
+//
+// l may be a wrapper with a method Unwrap() Locker.
+func Check(ctx context.Context, l Locker) error {
+	if ctx == nil {
+		return fmt.Errorf("check: %w: nil Context", ErrInvalid)
+	}
+	inner, err := innermost(l)
+	if err != nil {
+		return fmt.Errorf("check: %w", err)
+	}
+	if err := inner.check(ctx); err != nil {
+		return fmt.Errorf("check %s: %w", inner.traits.Backend, err)
+	}
+	return nil
+}
+
+// errCheckPassed is how a Try shares a success, since nil would make the other callers ask again.
+var errCheckPassed = errors.New("check passed")
+
+// check probes the store, or shares the result of a probe that began after this call.
+func (l *locker) check(ctx context.Context) error {
+	const key = "" // which is not the name of a lock
+	noAnswerErr := noAnswer(ctx)
+	t, err := l.tries.Join(ctx, l.open.Done(), key)
+	switch {
+	case errors.Is(err, errCheckPassed):
+		return nil
+	case t == nil && l.isOver(ctx):
+		return l.waitError(ctx, noAnswerErr)
+	case t == nil:
+		return err
+	}
+	var sharedErr error
+	defer func() { l.tries.Done(key, t, sharedErr) }()
+	switch err = l.probe(ctx); {
+	case err == nil:
+		sharedErr = errCheckPassed
+	case ctx.Err() == nil:
+		sharedErr = err
+	}
+	return err
+}
+
+// maxProbeNames is so high that only a store which refuses every name is tried to the end.
+const maxProbeNames = 1 << 20
+
+// probe takes and releases a lock. Some stores keep a record of each name, so all Lockers begin with
+// the same one. A Locker that finds its name held moves to a random one, from a range that grows.
+func (l *locker) probe(ctx context.Context) error {
+	for names := int32(4); ; names *= 4 {
+		name := contract.CheckPrefix + strconv.Itoa(int(l.probeName.Load()))
+		s, err := l.settings(ctx, name, []Option{settings.Membership(), settings.TokenIfAny(), Owner(contract.ProbeOwner)})
+		if err != nil {
+			return err
+		}
+		h, err := l.try(ctx, name, s)
+		switch {
+		case err == nil:
+			return probeError(h.Release(ctx))
+		case !errors.Is(err, ErrHeld) || names > maxProbeNames:
+			return probeError(err)
+		}
+		l.probeName.Store(rand.Int32N(names))
+	}
+}
+
+// probeError keeps an error about the probe's lock from passing for one about the caller's.
+func probeError(err error) error {
+	if errors.Is(err, ErrHeld) || errors.Is(err, ErrLost) {
+		return fmt.Errorf("%w: %v", ErrUnavailable, err)
+	}
+	return err
+}
