@@ -16,8 +16,8 @@ func misplaced(name string) string {
 		return "remove it, or keep locks in a table with postgres+table:// or mysql+table://"
 	case "purpose", "start_if_down", "second_url", "copy_records":
 		return "it is a key of a config entry, beside url"
-	case "wait", "max_wait":
-		return "limit a wait with lock.MaxWait, or with the command's --wait"
+	case "wait":
+		return "limit a wait with max_wait, or with the command's --wait"
 	}
 	return ""
 }

@@ -25,7 +25,7 @@ func IsParameter(name string) bool { return knownNames().MatchString(name) }
 
 var knownNames = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^(` + strings.Join(strings.Fields(`
-		ttl grace max_hold min_hold owner token_base renew
+		ttl grace max_hold min_hold max_wait owner token_base renew
 		prefix ca cert key
 		acl tick sasl keytab ccache krb5_conf server_principal leading_slash table namespace database context kubeconfig server
 		addr client_name cluster db eviction fencing master_name max_retries max_ttl protocol quarantine

@@ -15,6 +15,7 @@ var Params = []Param{
 	{Name: "grace", read: readDuration(Grace), Value: func(s *Lock) any { return s.Grace }, ChangesHold: true},
 	{Name: "max_hold", read: readDuration(MaxHold), Value: func(s *Lock) any { return s.MaxHold }, ChangesHold: true},
 	{Name: "min_hold", read: readDuration(MinHold), Value: func(s *Lock) any { return s.MinHold }, ChangesHold: true},
+	{Name: "max_wait", read: readDuration(MaxWait), Value: func(s *Lock) any { return s.MaxWait }, ChangesHold: true},
 	{Name: "owner", read: readOwner, Value: func(s *Lock) any { return s.Owner }},
 	{Name: "token_base", read: readTokenBase, PerStore: true},
 	{Name: "renew", read: readRenew, Value: func(s *Lock) any { return s.NoRenew }, ChangesHold: true},
@@ -30,7 +31,7 @@ type Param struct {
 	PerStore bool
 	Value    func(*Lock) any
 
-	// ChangesHold is set if the parameter changes how long a lock lasts at a given TTL. The
+	// ChangesHold is set if the parameter changes how long a lock lasts at a given TTL, or the wait for it. The
 	// subcommands bench and torture ignore such a parameter.
 	ChangesHold bool
 }
@@ -104,6 +105,17 @@ func MaxHold(d time.Duration) Option {
 // MinHold implements lock.MinHold.
 func MinHold(d time.Duration) Option {
 	return durationOption("MinHold", d, func(s *Lock) { s.MinHold = d })
+}
+
+// MaxWait implements lock.MaxWait.
+func MaxWait(d time.Duration) Option {
+	return Func(func(s *Lock) error {
+		if d <= 0 {
+			return detail.Errorf(driver.ErrInvalid, "MaxWait %v is not positive (TryAcquire and TryDo do not wait)", d)
+		}
+		s.MaxWait = d
+		return nil
+	})
 }
 
 // Owner implements lock.Owner.
