@@ -43,6 +43,9 @@ func (s Schedule) Latest(t time.Time) time.Time {
 	return found
 }
 
+// Next returns the first scheduled time after t, in UTC, or the zero Time.
+func (s Schedule) Next(t time.Time) time.Time { return s.after(t.UnixMilli()) }
+
 // Nearest returns the scheduled time that is closest to t, or the later one of two.
 func (s Schedule) Nearest(t time.Time) time.Time {
 	before, after := s.Latest(t), s.after(t.UnixMilli())
