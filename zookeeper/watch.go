@@ -66,7 +66,7 @@ func (s *session) watchLock(ctx context.Context, name string) ([]*zkclient.Watch
 		return nil, err
 	}
 	watchers := []*zkclient.Watcher{n}
-	entries, err := s.queue(ctx, name)
+	entries, err := s.queues(ctx, name)
 	if err != nil {
 		return watchers, err
 	}

@@ -98,6 +98,11 @@ func (s *Session) Children(ctx context.Context, path string) ([]string, error) {
 	return getChildren(path).do(ctx, s)
 }
 
+// ChildrenAll is Children for many nodes in one round trip. A missing node has no children.
+func (s *Session) ChildrenAll(ctx context.Context, paths []string) ([][]string, error) {
+	return readAll(ctx, s, paths, getChildren)
+}
+
 // Create creates a node, and returns its path.
 func (s *Session) Create(ctx context.Context, path, data string, flags int32, acl []zk.ACL) (string, error) {
 	return createNode(path, data, flags, acl).do(ctx, s)

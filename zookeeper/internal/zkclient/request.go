@@ -68,7 +68,8 @@ func (r request[T]) do(ctx context.Context, s *Session) (none T, _ error) {
 	return p.Await(ctx)
 }
 
-// readAll reads many nodes in one round trip. A missing node has a zero value.
+// readAll reads many nodes in one round trip. A missing node has a zero value. With an error
+// that the server has sent, it returns the values of the paths before the one that failed.
 func readAll[T any](ctx context.Context, s *Session, paths []string, read func(string) request[T]) (all []T, err error) {
 	sent := make([]*Pending[T], len(paths))
 	for i, path := range paths {
@@ -81,7 +82,7 @@ func readAll[T any](ctx context.Context, s *Session, paths []string, read func(s
 	for i, p := range sent {
 		all[i], err = p.Await(ctx)
 		if err != nil && !errors.Is(err, zk.ErrNoNode) {
-			return nil, err
+			return all[:i], err
 		}
 	}
 	return all, nil
