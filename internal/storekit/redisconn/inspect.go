@@ -18,6 +18,7 @@ import (
 // those that have not asked lately.
 //
 // KEYS lock, queue, waiters, void, holders.
+// ARGV "1" to read the waiters
 //
 // It answers the lock's value, or ""; its time left in ms; the number of holders in the
 // key holders; the value and the time left of each of them; the id and the entry of each
@@ -40,6 +41,9 @@ if held and string.sub(held, 1, 2) == '* ' then
     end
   end
 end
+if ARGV[1] ~= '1' then
+  return answer
+end
 for _, id in ipairs(redis.call('ZRANGE', KEYS[2], 0, 999)) do
   local entry = redis.call('HGET', KEYS[3], id) or ''
   if tonumber(string.match(entry, '^%d+') or 0) >= now then
@@ -55,9 +59,18 @@ func (ks Keyspace) Inspect(ctx context.Context, client goredis.UniversalClient, 
 	if err := ks.CheckName(name); err != nil {
 		return nil, err
 	}
+	r := ks.inspectRequest(name, true)
+	Send(ctx, client, r)
+	return ks.inspectResult(name, r)
+}
+
+func (ks Keyspace) inspectRequest(name string, withWaiters bool) *Request {
 	k := ks.Keys(name)
-	r := inspectScript.Run(5, k.Lock, k.Queue, k.Waiters, k.Void(), k.Holders())
-	Send(ctx, client, &r)
+	return new(inspectScript.Run(5, k.Lock, k.Queue, k.Waiters, k.Void(), k.Holders(), withWaiters))
+}
+
+// inspectResult returns the entries in the answer to an inspectRequest.
+func (ks Keyspace) inspectResult(name string, r *Request) ([]driver.Entry, error) {
 	if r.Err() != nil {
 		return nil, Explain(r.Err())
 	}

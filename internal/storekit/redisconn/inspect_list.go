@@ -58,11 +58,13 @@ func (ks Keyspace) List(ctx context.Context, client goredis.UniversalClient, sta
 				if next = nil; p.cursor != 0 {
 					next = ks.scan(ctx, server, p.cursor, pattern)
 				}
-				for _, e := range p.entries {
-					if !seen[e.Name] && !ks.yieldHolders(ctx, client, e, yield) {
-						return
-					}
+				locks := slices.DeleteFunc(p.entries, func(e driver.Entry) bool {
+					repeated := seen[e.Name]
 					seen[e.Name] = true
+					return repeated
+				})
+				if !ks.yieldHolders(ctx, client, locks, yield) {
+					return
 				}
 			}
 		}
@@ -135,19 +137,32 @@ func isOutOfReach(err error) bool {
 		goredis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "key")
 }
 
-// yieldHolders yields e, or each holder if the lock is shared. It reports whether to continue.
-func (ks Keyspace) yieldHolders(ctx context.Context, client goredis.UniversalClient, e driver.Entry, yield func(driver.Entry, error) bool) bool {
-	if e.ID != "*" {
-		return yield(e, nil)
-	}
-	all, err := ks.Inspect(ctx, client, e.Name)
-	if err != nil {
-		yield(driver.Entry{}, err)
-		return false
-	}
-	for _, e := range all {
-		if !e.Waits && !yield(e, nil) {
+// yieldHolders yields the holders of locks, and reports whether to continue. It reads those of the
+// shared locks in one pipeline. Each lock has its own script, so the server can serve others in between.
+func (ks Keyspace) yieldHolders(ctx context.Context, client goredis.UniversalClient, locks []driver.Entry, yield func(driver.Entry, error) bool) bool {
+	var shared []string
+	var requests []*Request
+	for _, e := range locks {
+		if e.ID == "*" {
+			shared = append(shared, e.Name)
+			requests = append(requests, ks.inspectRequest(e.Name, false))
+		} else if !yield(e, nil) {
 			return false
+		}
+	}
+	if len(requests) > 0 {
+		Send(ctx, client, requests...)
+	}
+	for i, r := range requests {
+		holders, err := ks.inspectResult(shared[i], r)
+		if err != nil {
+			yield(driver.Entry{}, err)
+			return false
+		}
+		for _, e := range holders {
+			if !yield(e, nil) {
+				return false
+			}
 		}
 	}
 	return true
