@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/engine/settings"
@@ -21,7 +20,7 @@ import (
 // a free lock for an hour, such as the SQL table, has about one for each process that checks at the
 // same moment. On a Redis Cluster, Check tests only one shard.
 //
-// l may be a wrapper with a method Unwrap() Locker.
+// l may be a wrapper with a method Unwrap() Locker. For a [FencedLocker], pass the result of its Unwrap.
 func Check(ctx context.Context, l Locker) error {
 	if ctx == nil {
 		return fmt.Errorf("check: %w: nil Context", ErrInvalid)
@@ -63,14 +62,15 @@ func (l *locker) check(ctx context.Context) error {
 	return err
 }
 
-// maxProbeNames is so high that only a store which refuses every name is tried to the end.
-const maxProbeNames = 1 << 20
+// maxProbes is so high that only a store which refuses every name is tried to the end.
+const maxProbes = 16
 
 // probe takes and releases a lock. Some stores keep a record of each name, so all Lockers begin with
 // the same one. A Locker that finds its name held moves to a random one, from a range that grows.
 func (l *locker) probe(ctx context.Context) error {
-	for names := int32(4); ; names *= 4 {
-		name := contract.CheckPrefix + strconv.Itoa(int(l.probeName.Load()))
+	names := int32(1)
+	for attempt := 1; ; attempt++ {
+		name := contract.CheckName(int(l.probeName.Load()))
 		s, err := l.settings(ctx, name, []Option{settings.Membership(), settings.TokenIfAny(), Owner(contract.ProbeOwner)})
 		if err != nil {
 			return err
@@ -79,9 +79,10 @@ func (l *locker) probe(ctx context.Context) error {
 		switch {
 		case err == nil:
 			return probeError(h.Release(ctx))
-		case !errors.Is(err, ErrHeld) || names > maxProbeNames:
+		case !errors.Is(err, ErrHeld) || attempt == maxProbes:
 			return probeError(err)
 		}
+		names = min(4*names, contract.CheckNames)
 		l.probeName.Store(rand.Int32N(names))
 	}
 }
