@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/storetest"
 )
@@ -32,6 +33,7 @@ func TestInventory(t *testing.T) {
 		t.Parallel()
 		s := shop{Postgres{DB: db}, databaseURL, configWith(t, lockURL)}
 		t.Run("paused writer is refused", s.pausedWriter)
+		t.Run("paused payer", s.pausedPayer)
 		t.Run("no oversale", s.noOversale)
 		t.Run("commands", s.commands)
 		t.Run("cart over HTTP", s.cartOverHTTP)
@@ -194,10 +196,12 @@ func configWith(t *testing.T, url string) string {
 // instance returns a Service with its own connections to the lock store.
 func (s shop) instance(t *testing.T, repo Repository, opts ...lock.SetupOption) *Service {
 	t.Helper()
-	locks, err := openLocks(t.Context(), s.configFile, opts...)
+	c, err := config.Load(s.configFile)
+	must(t, err)
+	locks, err := c.Open(t.Context(), opts...)
 	must(t, err)
 	t.Cleanup(func() { locks.Close() })
-	service, err := configuredService(repo, locks)
+	service, err := newService(repo, locks)
 	must(t, err)
 	return service
 }

@@ -27,36 +27,27 @@ type limiter struct {
 
 // do calls fn, or returns errBusy at once. A request counts for each of its SKUs.
 func (l *limiter) do(command string, skus []string, fn func() error) error {
-	if !l.enter(command, skus) {
+	if !l.add(1, command, skus) {
 		return errBusy
 	}
-	defer l.leave(command, skus)
+	defer l.add(-1, command, skus)
 	return fn()
 }
 
-func (l *limiter) enter(command string, skus []string) bool {
+// add changes the counts by n, unless that would exceed a limit.
+func (l *limiter) add(n int, command string, skus []string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	isFull := func(sku string) bool { return l.byKind[requestKind{command, sku}] == maxRequestsPerSKU }
-	if l.total == maxRequests || slices.ContainsFunc(skus, isFull) {
+	exceeds := func(sku string) bool { return l.byKind[requestKind{command, sku}]+n > maxRequestsPerSKU }
+	if l.total+n > maxRequests || slices.ContainsFunc(skus, exceeds) {
 		return false
 	}
-	l.total++
-	for _, sku := range skus {
-		l.byKind[requestKind{command, sku}]++
-	}
-	return true
-}
-
-func (l *limiter) leave(command string, skus []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.total--
+	l.total += n
 	for _, sku := range skus {
 		kind := requestKind{command, sku}
-		l.byKind[kind]--
-		if l.byKind[kind] == 0 {
+		if l.byKind[kind] += n; l.byKind[kind] == 0 {
 			delete(l.byKind, kind)
 		}
 	}
+	return true
 }

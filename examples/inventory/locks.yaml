@@ -8,7 +8,8 @@ lockers:
 
   # A second holder could oversell, so a store without fencing tokens is refused at startup.
   stock:
-    url: etcd://localhost:2379?prefix=shop
+    # max_wait leaves a buyer who gets the lock the time to use it.
+    url: etcd://localhost:2379?prefix=shop&max_wait=${MAX_WAIT:-5s}
     purpose: correctness
     # The weakest tokens to accept. volatile lets you try every store.
     # In production, require durable or consensus.

@@ -70,16 +70,16 @@ func run(ctx context.Context, out io.Writer, databaseURL, configFile string, arg
 		return repo.Migrate(limited)
 	}
 
-	opts, err := lockOptions(args[0])
+	c, err := config.Load(configFile)
 	if err != nil {
 		return err
 	}
-	locks, err := openLocks(limited, configFile, opts...)
+	locks, err := c.Open(limited, lock.Logger(slog.Default()))
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
-	service, err := configuredService(repo, locks)
+	service, err := newService(repo, locks)
 	if err != nil {
 		return err
 	}
@@ -120,36 +120,9 @@ func dispatch(ctx context.Context, out io.Writer, service *Service, args []strin
 	return service.Reserve(ctx, args[len(args)-1], cart)
 }
 
-// lockOptions gives the server a MaxWait, so that a buyer who gets the lock has time left to use it.
-func lockOptions(command string) ([]lock.SetupOption, error) {
-	opts := []lock.SetupOption{lock.Logger(slog.Default())}
-	if command != "serve" {
-		return opts, nil
-	}
-	maxWait, err := time.ParseDuration(cmp.Or(os.Getenv("MAX_WAIT"), "5s"))
-	if err != nil || maxWait <= 0 || maxWait >= timeout {
-		return nil, fmt.Errorf("MAX_WAIT must be a positive duration below %v, such as 500ms", timeout)
-	}
-	return append(opts, lock.MaxWait(maxWait)), nil
-}
-
-func openLocks(ctx context.Context, path string, opts ...lock.SetupOption) (*config.Set, error) {
-	c, err := config.Load(path)
-	if err != nil {
-		return nil, err
-	}
-	return c.Open(ctx, opts...)
-}
-
-// configuredService fails unless locks has "stock" for correctness and "reports" for efficiency.
-func configuredService(repo Repository, locks *config.Set) (*Service, error) {
-	stock, err := locks.Fenced("stock")
-	if err != nil {
-		return nil, err
-	}
-	reports, err := locks.Locker("reports")
-	if err != nil {
-		return nil, err
-	}
-	return NewService(repo, stock, reports), nil
+// newService fails unless locks has "stock" for correctness and "reports" for efficiency.
+func newService(repo Repository, locks *config.Set) (*Service, error) {
+	stock, stockErr := locks.Fenced("stock")
+	reports, reportsErr := locks.Locker("reports")
+	return &Service{repo: repo, stock: stock, reports: reports, paymentURL: os.Getenv("PAYMENT_URL")}, errors.Join(stockErr, reportsErr)
 }

@@ -43,6 +43,9 @@ func routes(service *Service) http.Handler {
 	mux.Handle("POST /reserve/{sku}/{quantity}/{order}", handler(service, limit, "reserve"))
 	mux.Handle("POST /reserve/{order}", http.MaxBytesHandler(cartHandler(service, limit), maxBodyBytes))
 	mux.Handle("GET /report/{sku}", handler(service, limit, "report"))
+	mux.Handle("GET /ready", respond(func(ctx context.Context, _ io.Writer, _ *http.Request) error {
+		return lock.Check(ctx, service.stock.Unwrap()) // an instance is of use without its reports
+	}))
 	return mux
 }
 

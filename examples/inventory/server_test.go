@@ -14,6 +14,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/locktest"
 )
 
 // stalled is a Repository without stock, whose Load waits for ctx if the SKU begins with "hot".
@@ -27,10 +28,7 @@ func (stalled) Load(ctx context.Context, _ map[string]lock.Token, _ string, skus
 }
 
 func stalledServer(t *testing.T, maxWait string) http.Handler {
-	t.Setenv("MAX_WAIT", maxWait)
-	opts, err := lockOptions("serve")
-	must(t, err)
-	return routes(shop{configFile: configWith(t, "memory://"+rand.Text())}.instance(t, stalled{}, opts...))
+	return routes(shop{configFile: configWith(t, "memory://"+rand.Text()+"?max_wait="+maxWait)}.instance(t, stalled{}))
 }
 
 func reserve(ctx context.Context, server http.Handler, sku string) *httptest.ResponseRecorder {
@@ -96,11 +94,15 @@ func TestServe_TooManyRequests_RefusesUntilTheyEnd(t *testing.T) {
 	wantAdmitted(t, server)
 }
 
-func TestServe_InvalidMaxWait_IsRefused(t *testing.T) {
-	for _, value := range []string{"5", "0s", "-1s", "1m"} {
-		t.Setenv("MAX_WAIT", value)
-		if _, err := lockOptions("serve"); err == nil {
-			t.Errorf("MAX_WAIT=%s was accepted", value)
+func TestServe_Outage_IsNotReadyUntilItEnds(t *testing.T) {
+	locks := locktest.New(t)
+	service, _ := serviceWithLamps(t, locks, 1)
+	for _, away := range []bool{false, true, false} {
+		locks.Away(away)
+		w := httptest.NewRecorder()
+		routes(service).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/ready", http.NoBody))
+		if want := map[bool]int{false: http.StatusOK, true: http.StatusServiceUnavailable}[away]; w.Code != want {
+			t.Errorf("got %d, %q; want %d", w.Code, w.Body, want)
 		}
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
 
 	"github.com/interlock-go/lock"
 )
@@ -36,14 +39,10 @@ type Repository interface {
 
 // Service is safe to run in many goroutines and processes.
 type Service struct {
-	repo    Repository
-	stock   *lock.FencedLocker
-	reports lock.Locker
-}
-
-// NewService returns a Service that locks stock for correctness, and reports for efficiency.
-func NewService(repo Repository, stock *lock.FencedLocker, reports lock.Locker) *Service {
-	return &Service{repo: repo, stock: stock, reports: reports}
+	repo       Repository
+	stock      *lock.FencedLocker // for correctness
+	reports    lock.Locker        // for efficiency
+	paymentURL string             // empty if orders need no payment
 }
 
 // resource names both the lock and the fence of a SKU: only tokens of one lock are ordered.
@@ -70,9 +69,36 @@ func (s *Service) Reserve(ctx context.Context, orderID string, cart Cart) error 
 		if err != nil || len(lines) == 0 {
 			return err
 		}
-		// Slow work, such as a call to the warehouse, goes here: no transaction is open.
+		if err := s.authorize(ctx, orderID); err != nil { // slow work goes here, while no transaction is open
+			return err
+		}
 		return s.repo.Save(ctx, tokens, orderID, lines)
 	})
+}
+
+// authorize has the payment service reserve the order's price, which lapses unless the order is shipped.
+// No fence protects this call, so every holder of the locks sends the same idempotency key.
+func (s *Service) authorize(ctx context.Context, orderID string) error {
+	if s.paymentURL == "" {
+		return nil
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, s.paymentURL, strings.NewReader(orderID))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Idempotency-Key", "authorize:"+url.PathEscape(orderID))
+	if err := lock.Confirm(ctx); err != nil {
+		return err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("payment not authorized: %s", response.Status)
+	}
+	return nil
 }
 
 // decide returns the lines of the cart that the order has not reserved yet.

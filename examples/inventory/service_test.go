@@ -46,7 +46,7 @@ func serviceWithLamps(t *testing.T, locks lock.Locker, lamps int) (*Service, *sh
 	stock, err := lock.Fenced(locks, lock.FencingVolatile)
 	must(t, err)
 	repo := &shelf{stock: map[string]Totals{"lamp": {Available: lamps}}}
-	return NewService(repo, stock, locks), repo
+	return &Service{repo: repo, stock: stock, reports: locks}, repo
 }
 
 func TestReserve_LockIsHeld_GivesUpAfterMaxWait(t *testing.T) {

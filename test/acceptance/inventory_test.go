@@ -183,15 +183,21 @@ func (w *warehouse) audit() {
 	w.t.Logf("%d orders were accepted, and %d refused as stale", accepted, w.refused.Load())
 }
 
+// exampleConfig returns the example's locks.yaml with other servers.
+func exampleConfig(t *testing.T, cache, locks *deployment) string {
+	text := strings.NewReplacer("redis://localhost:6379?prefix=shop", cache.URL, "etcd://localhost:2379?prefix=shop&", catalog.WithQuery(locks.URL, "")).
+		Replace(readFile(t, "../../examples/inventory/locks.yaml"))
+	if strings.Contains(text, "localhost") {
+		t.Fatal("locks.yaml has a URL that this test does not replace")
+	}
+	return text
+}
+
 func TestInventory_CacheDownAtStart_SellsAndRecovers(t *testing.T) {
 	t.Parallel()
 	w := newWarehouse(t)
 	cache, locks := deploy(t, stores["redis"], catalog.Options{}), deploy(t, stores["etcd"], catalog.Options{})
-	strict := strings.NewReplacer("redis://localhost:6379?prefix=shop", cache.URL, "etcd://localhost:2379?prefix=shop", locks.URL).
-		Replace(readFile(t, "../../examples/inventory/locks.yaml"))
-	if strings.Contains(strict, "localhost") {
-		t.Fatal("locks.yaml has a URL that this test does not replace")
-	}
+	strict := exampleConfig(t, cache, locks)
 	tolerant := strings.Replace(strict, "# start_if_down", "start_if_down", 1)
 
 	must(t, cache.Servers[0].Kill())
