@@ -141,3 +141,29 @@ func TestTransport(t *testing.T) {
 		t.Errorf("after the lock: %v", err)
 	}
 }
+
+func TestTransport_CartWithSeveralTokens_DoesNotGuess(t *testing.T) {
+	url := serve(t, &highest{tokens: map[string]lock.Token{}})
+	l, err := memory.New(t.Context(), memory.NewStore())
+	must(t, err)
+	t.Cleanup(func() { must(t, l.Close()) })
+	get := func(ctx context.Context, header ...string) error {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"?sku=a", nil)
+		must(t, err)
+		req.Header[Header] = header
+		res, err := (&http.Client{Transport: &Transport{}}).Do(req)
+		if err != nil {
+			return err
+		}
+		return res.Body.Close()
+	}
+	must(t, lock.DoAll(expect.Context(t), l, []string{"a", "b"}, func(ctx context.Context, hs lock.Handles) error {
+		if err := get(ctx); !errors.Is(err, lock.ErrInvalid) {
+			t.Errorf("got %v, want ErrInvalid", err)
+		}
+		token, _ := hs[0].Token()
+		must(t, get(ctx, token.String()))
+		must(t, get(hs[0].Context()))
+		return lock.DoAll(ctx, l, []string{"inner"}, func(ctx context.Context, _ lock.Handles) error { return get(ctx) }, lock.WithToken())
+	}, lock.WithToken()))
+}

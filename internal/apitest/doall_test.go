@@ -282,3 +282,39 @@ func TestDoAll_StoreIsSilentAfterTheFirstName_FailsAfterMaxWait(t *testing.T) {
 		time.Sleep(time.Minute)
 	})
 }
+
+func TestDoAll_StoreWithoutTokens_PassesHandlesInTheOrderOfNames(t *testing.T) {
+	s := newFake()
+	s.guarantees.Fencing = lock.FencingNone
+	var got []string
+	wantErr(t, "DoAll", lock.DoAll(expect.Context(t), fakeLocker(t, s), []string{"b", "c", "b", "a"}, func(_ context.Context, hs lock.Handles) error {
+		for _, h := range hs {
+			got = append(got, h.Name())
+		}
+		clear(hs) // they are the function's own
+		return nil
+	}))
+	if !slices.Equal(got, []string{"b", "c", "a"}) || len(s.released) != 3 {
+		t.Errorf("got the locks %q, of which %d were released", got, len(s.released))
+	}
+}
+
+func TestDoAll_PlainAndLockLost_FailsEvenIfTheFunctionDoesNot(t *testing.T) {
+	for _, name := range cartNames {
+		s := memory.NewStore()
+		wantErr(t, "DoAll", lock.DoAll(expect.Context(t), inMemory(t, s), cartNames, func(ctx context.Context, _ lock.Handles) error {
+			s.Break(name)
+			<-ctx.Done()
+			return nil
+		}), lock.ErrLost)
+		wantAllFree(t, s, cartNames...)
+	}
+}
+
+func TestDoAll_PlainAndBadInput_IsRefused(t *testing.T) {
+	l, ctx := inMemory(t, memory.NewStore()), expect.Context(t)
+	fn := func(context.Context, lock.Handles) error { return nil }
+	wantErr(t, "no names", lock.DoAll(ctx, l, nil, fn), lock.ErrInvalid)
+	wantErr(t, "no function", lock.DoAll(ctx, l, cartNames, nil), lock.ErrInvalid)
+	wantErr(t, "no Locker", lock.DoAll(ctx, nil, cartNames, fn), lock.ErrInvalid)
+}

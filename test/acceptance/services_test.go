@@ -29,6 +29,7 @@ var services = map[string]func(instance, context.Context) error{
 	"sell":    instance.sell,
 	"lead":    instance.lead,
 	"pool":    instance.pool,
+	"loop":    instance.loop,
 }
 
 type instance struct {

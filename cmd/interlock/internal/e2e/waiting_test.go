@@ -149,6 +149,17 @@ func TestWait_FullStoreIsNamed(t *testing.T) {
 	waiter.mustEnd(0)
 }
 
+func TestWait_MaxWaitInURL_IsReplacedByTheFlag(t *testing.T) {
+	t.Parallel()
+	url := "file://" + t.TempDir()
+	h := take(t, rival(t, url), "n")
+	startLogged(t, url+"?max_wait=1h", "n", "--", "true").mustEnd(75)
+	waiter := startLogged(t, url+"?max_wait=1ms", "--wait=forever", "n", "--", "true")
+	waiter.says("waiting for n: held by")
+	expect.OK(t, h.Release(t.Context()))
+	waiter.mustEnd(0)
+}
+
 func TestWait_StoreFillsMeanwhile_Long(t *testing.T) {
 	t.Parallel()
 	url, setFull := fillableRedis(t)
