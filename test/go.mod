@@ -89,7 +89,7 @@ require (
 	github.com/xdg-go/scram v1.4.0 // indirect
 	github.com/xdg-go/stringprep v1.0.4 // indirect
 	github.com/youmark/pkcs8 v0.0.0-20240726163527-a2c0da244d78 // indirect
-	go.opentelemetry.io/otel/trace v1.45.0 // indirect
+	go.opentelemetry.io/otel/trace v1.48.0 // indirect
 	golang.org/x/crypto v0.60.0 // indirect
 	mellium.im/sasl v0.3.2 // indirect
 )
@@ -122,6 +122,7 @@ require (
 	github.com/google/gnostic-models v0.7.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0 // indirect
+	github.com/interlock-go/lock/examples v0.0.0
 	github.com/interlock-go/lock/mongodb v0.0.0
 	github.com/interlock-go/lock/s3 v0.0.0
 	github.com/jackc/pgpassfile v1.0.0 // indirect
@@ -142,8 +143,7 @@ require (
 	github.com/x448/float16 v0.8.4 // indirect
 	github.com/yuin/gopher-lua v1.1.1 // indirect
 	go.etcd.io/etcd/client/pkg/v3 v3.7.5 // indirect
-	go.opentelemetry.io/otel v1.45.0 // indirect
-	go.opentelemetry.io/otel/sdk/metric v1.45.0 // indirect
+	go.opentelemetry.io/otel v1.48.0 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.yaml.in/yaml/v2 v2.4.4 // indirect
@@ -185,3 +185,9 @@ replace github.com/interlock-go/lock/mongodb => ../mongodb
 
 // For the command's pin: see go.work.
 replace github.com/interlock-go/lock/zookeeper/kerberos => ../zookeeper/kerberos
+
+replace github.com/interlock-go/lock/examples => ../examples
+
+replace github.com/interlock-go/lock/lockotel => ../lockotel
+
+replace github.com/interlock-go/lock/storetest => ../storetest

@@ -185,7 +185,7 @@ func pageTables(all results) []pageTable {
 		}
 		tables = append(tables, t)
 	}
-	return tables
+	return append(tables, hotPageTable(all))
 }
 
 // updatePage replaces the cells that were measured. It fails unless the page has exactly the
