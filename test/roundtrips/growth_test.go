@@ -1,12 +1,17 @@
 package roundtrips
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/interlock-go/lock/internal/testrig/expect"
+)
 
 var setups = []string{"redis", "redis-cluster", "redlock", "etcd", "zookeeper", "postgres", "postgres-table"}
 
 // One round trip for each lock would add 140. The margin is for pages, for pings, and for stalls
 // of a busy machine.
 func TestRoundTrips_DoNotGrowWithLocks(t *testing.T) {
+	expect.Slow(t)
 	const few, many, margin = 10, 150, 50
 	for _, setup := range setups {
 		t.Run(setup, func(t *testing.T) {

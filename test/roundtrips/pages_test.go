@@ -14,6 +14,7 @@ import (
 )
 
 func TestList_SeveralPagesWhileOtherLocksChange(t *testing.T) {
+	expect.Slow(t)
 	const names = 600 // with 1,200 holders, more than a page on every store
 	for _, setup := range setups {
 		if setup == "postgres" { // it has neither pages nor names

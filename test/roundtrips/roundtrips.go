@@ -1,4 +1,5 @@
-// Package roundtrips counts the round trips of clients, for tests and benchmarks.
+// Package roundtrips counts the round trips of clients, for tests and benchmarks. Its own tests
+// check that the round trips of calls such as lock.List do not grow with the number of locks.
 package roundtrips
 
 import (
