@@ -123,6 +123,40 @@ func ExampleAll() {
 	// <nil>
 }
 
+func ExampleDoAll() {
+	ctx := context.Background()
+	locker, err := lock.Open(ctx, lockURL("do-all"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close()
+
+	err = lock.DoAll(ctx, locker, []string{"account:7", "account:3"}, func(ctx context.Context, accounts lock.Handles) error {
+		if err := lock.Confirm(ctx); err != nil { // before a step that no fence protects
+			return err
+		}
+		fmt.Println("from", accounts[0].Name(), "to", accounts[1].Name())
+		return nil
+	}, lock.MaxWait(5*time.Second))
+	fmt.Println(err)
+	// Output:
+	// from account:7 to account:3
+	// <nil>
+}
+
+func ExampleCheck() {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	locker, err := lock.Open(ctx, lockURL("check"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close()
+
+	fmt.Println("ready:", lock.Check(ctx, locker) == nil)
+	// Output: ready: true
+}
+
 func ExampleHandle_Detach() {
 	ctx := context.Background()
 	locker, err := lock.Open(ctx, lockURL("detach"))

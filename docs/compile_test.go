@@ -45,6 +45,9 @@ var (
 	testCheckout func(t *testing.T, l lock.Locker)
 	orm *gorm.DB
 	cart map[string]int
+	skus []string
+	orderID string
+	charge func(ctx context.Context, key string) error
 	tokens map[string]lock.Token
 	deduct func(ctx context.Context, tx *sql.Tx, cart map[string]int) error
 	deductWithPgx func(ctx context.Context, tx pgx.Tx, cart map[string]int) error
@@ -65,7 +68,7 @@ var importsOf = map[string]string{
 	"clientv3": "go.etcd.io/etcd/client/v3", "concurrency": "go.etcd.io/etcd/client/v3/concurrency", "zk": "github.com/go-zookeeper/zk",
 	"sqltable": "github.com/interlock-go/lock/sqltable",
 	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
-	"maps": "maps", "slices": "slices", "strings": "strings",
+	"http": "net/http", "maps": "maps", "slices": "slices", "strings": "strings",
 	"pgx": "github.com/jackc/pgx/v5", "pgxfence": "github.com/interlock-go/lock/fence/pgxfence", "gorm": "gorm.io/gorm",
 }
 

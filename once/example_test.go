@@ -12,6 +12,26 @@ import (
 	"github.com/interlock-go/lock/once"
 )
 
+func ExampleLoop() {
+	ctx, shutDown := context.WithCancel(context.Background())
+	defer shutDown()
+	locker, err := lock.Open(ctx, "memory://loop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close()
+
+	err = once.Loop(ctx, locker, "report", once.Every(time.Hour), func(context.Context, once.Run) error {
+		fmt.Println("building this hour's report")
+		shutDown() // a service would go on until it gets a signal
+		return nil
+	})
+	fmt.Println("error:", err)
+	// Output:
+	// building this hour's report
+	// error: <nil>
+}
+
 func ExampleDo() {
 	ctx := context.Background()
 	locker, err := lock.Open(ctx, "memory://once")
