@@ -289,10 +289,10 @@ func (a aged) RecvMsg(m any) error {
 	return err
 }
 
-// etcd applies its alarm only to the top level of a transaction.
+// It prefers an old etcd: 3.4 applies its alarm only to the top level of a transaction, and 3.7 to all.
 func TestCheck_NoSpaceInABatch_Fails(t *testing.T) {
 	t.Parallel()
-	c := clientOf(t, own(t).Addrs())
+	c := clientOf(t, testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, System: true}).Addrs())
 	st := storeOn(t, c)
 	held := expect.Take(t, st, "held")
 	spaceAlarm(t, c)(pb.AlarmRequest_ACTIVATE)

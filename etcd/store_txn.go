@@ -124,7 +124,7 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 }
 
 // ownTxn returns c if it is a Take of lock.Check, and else nil. In a batch it would miss a NOSPACE
-// alarm, which etcd does not apply to nested transactions.
+// alarm, which older servers such as 3.4 do not apply to nested transactions.
 func ownTxn(c *driver.Claim) any {
 	if c.Op == driver.Take && contract.IsCheck(c.Name) {
 		return c

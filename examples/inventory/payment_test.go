@@ -59,9 +59,9 @@ func TestReserve_LockIsLostBeforePayment_SendsNothing(t *testing.T) {
 		service.paymentURL = provider.url
 		repo.stock["desk"] = Totals{Available: 1}
 		repo.onLoad = func() {
-			holders, err := lock.Inspect(t.Context(), locks, resource(lost))
-			must(t, err)
-			must(t, lock.Break(t.Context(), locks.Another(), holders[0]))
+			reconnect := locks.CutOff(locks)
+			locks.Lose(resource(lost))
+			reconnect()
 		}
 		if err := service.Reserve(t.Context(), "order", Cart{"lamp": 3, "desk": 1}); !errors.Is(err, lock.ErrLost) {
 			t.Errorf("got %v, want ErrLost", err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/interlock-go/lock"
@@ -22,23 +23,25 @@ func underCart(t *testing.T, outer, inner lock.Locker, fn func(ctx context.Conte
 	})
 }
 
-// The holder hears of Break only from the store.
-func TestConfirm_AnyLockIsBroken_ReturnsItsLoss(t *testing.T) {
+func TestConfirm_AnyLockIsLostUnnoticed_ReturnsItsLoss(t *testing.T) {
 	for _, name := range append([]string{"outer"}, cartNames...) {
 		for _, derive := range []func(context.Context) context.Context{context.WithoutCancel, func(ctx context.Context) context.Context { return ctx }} {
 			virtualtime.Test(t, func(t *testing.T) {
 				l := locktest.New(t)
 				var before, after error
-				underCart(t, l, l.Another(), func(ctx context.Context) {
+				inner := l.Another()
+				underCart(t, l, inner, func(ctx context.Context) {
 					before = lock.Confirm(derive(ctx))
-					holders, err := lock.Inspect(ctx, l, name)
-					expect.OK(t, err)
-					expect.OK(t, lock.Break(ctx, l.Another(), holders[0]))
+					reconnectOuter, reconnectInner := l.CutOff(l), l.CutOff(inner)
+					l.Lose(name)
+					reconnectOuter()
+					reconnectInner()
+					synctest.Wait()
 					expect.OK(t, ctx.Err())
 					after = lock.Confirm(derive(ctx))
 				})
-				wantErr(t, "before Break", before)
-				if wantErr(t, "after Break", after, lock.ErrLost); after != nil && !strings.HasPrefix(after.Error(), `confirm "`+name+`"`) {
+				wantErr(t, "before the loss", before)
+				if wantErr(t, "after the loss", after, lock.ErrLost); after != nil && !strings.HasPrefix(after.Error(), `confirm "`+name+`"`) {
 					t.Errorf("%v does not name %q", after, name)
 				}
 			})
