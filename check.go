@@ -16,9 +16,13 @@ import (
 //
 // Check takes and releases a lock of its own, with a fencing token if the store has them. So it costs
 // as much as one [TryDo], and concurrent calls share that cost. Observers, [List] and the wrappers of
-// l do not see this lock, and it does not switch the tokens of a move. A store that keeps the record of
-// a free lock for an hour, such as the SQL table, has about one for each process that checks at the
-// same moment. On a Redis Cluster, Check tests only one shard.
+// l do not see this lock, and it does not switch the tokens of a move. Some stores differ:
+//
+//   - On etcd, Check sends a write that changes nothing, so it needs no compaction.
+//   - ZooKeeper logs the lock like any other, so the servers need autopurge.
+//   - The SQL table, MongoDB, S3 and Kubernetes keep the record of a free lock for a while. They have
+//     about one for each process that checks at the same moment.
+//   - On a Redis Cluster, Check tests only one shard.
 //
 // l may be a wrapper with a method Unwrap() Locker. For a [FencedLocker], pass the result of its Unwrap.
 func Check(ctx context.Context, l Locker) error {
@@ -65,9 +69,20 @@ func (l *locker) check(ctx context.Context) error {
 // maxProbes is so high that only a store which refuses every name is tried to the end.
 const maxProbes = 16
 
-// probe takes and releases a lock. Some stores keep a record of each name, so all Lockers begin with
-// the same one. A Locker that finds its name held moves to a random one, from a range that grows.
+// probe tests the store once.
 func (l *locker) probe(ctx context.Context) error {
+	prober, ok := l.store.(contract.Prober)
+	if !ok {
+		return l.probeWithLock(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	defer cancel()
+	return l.callStore(ctx, prober.Probe)
+}
+
+// probeWithLock takes and releases a lock. Some stores keep a record of each name, so all Lockers begin
+// with the same one. A Locker that finds its name held moves to a random one, from a range that grows.
+func (l *locker) probeWithLock(ctx context.Context) error {
 	names := int32(1)
 	for attempt := 1; ; attempt++ {
 		name := contract.CheckName(int(l.probeName.Load()))

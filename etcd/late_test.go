@@ -17,7 +17,6 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
-	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -287,19 +286,4 @@ func (a aged) RecvMsg(m any) error {
 		res.TTL = 1
 	}
 	return err
-}
-
-// It prefers an old etcd: 3.4 applies its alarm only to the top level of a transaction, and 3.7 to all.
-func TestCheck_NoSpaceInABatch_Fails(t *testing.T) {
-	t.Parallel()
-	c := clientOf(t, testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, System: true}).Addrs())
-	st := storeOn(t, c)
-	held := expect.Take(t, st, "held")
-	spaceAlarm(t, c)(pb.AlarmRequest_ACTIVATE)
-	probe := expect.NewClaim(st, contract.CheckName(0))
-	held.Op, probe.Op, probe.Sent = driver.Free, driver.Take, driver.Now()
-	st.Do(expect.Context(t), []*driver.Claim{&held.Claim, &probe.Claim})
-	if !errors.Is(probe.Err, rpctypes.ErrNoSpace) || held.State != driver.Gone {
-		t.Errorf("got %+v for the probe, and %+v for the release", probe.Answer, held.Answer)
-	}
 }

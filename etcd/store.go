@@ -44,6 +44,7 @@ var (
 	_ contract.Pipelined  = (*store)(nil)
 	_ contract.Limited    = (*store)(nil)
 	_ contract.TTLLimited = (*store)(nil)
+	_ contract.Prober     = (*store)(nil)
 	_ checkup.Patient     = (*store)(nil)
 )
 
@@ -180,6 +181,15 @@ func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		c.Answer = driver.Answer{Err: errUnsettled}
 	}
+}
+
+// Probe implements [contract.Prober], since a lock's revisions take space until a compaction. The
+// servers replicate a write whose condition is false, and check its rights and their quota.
+func (st *store) Probe(ctx context.Context) error {
+	key := st.queueOf(contract.CheckName(0))
+	never := clientv3.Compare(clientv3.Version(key), "<", 0)
+	_, err := st.txn(ctx, new(transport.Request), part{If: []clientv3.Cmp{never}, Then: []clientv3.Op{clientv3.OpPut(key, "")}})
+	return transport.ClassifyError(err)
 }
 
 // Checkup implements [checkup.Patient].

@@ -13,7 +13,6 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
-	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/sessionpool"
 )
 
@@ -76,9 +75,6 @@ func ifUnchanged(kv *mvccpb.KeyValue, op clientv3.Op) part {
 // exchange sends the Takes and Frees of all claims in one transaction, and sets their answers. It
 // returns the claims that need a further transaction at once.
 func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []*driver.Claim) {
-	if len(claims) > 1 && slices.ContainsFunc(claims, func(c *driver.Claim) bool { return ownTxn(c) != nil }) {
-		return st.exchangeSeparately(ctx, claims, ownTxn, nil)
-	}
 	st.fenceInFlight(ctx, claims)
 	sent := new(transport.Request)
 	parts := make([]part, len(claims))
@@ -123,15 +119,6 @@ func (st *store) exchange(ctx context.Context, claims []*driver.Claim) (again []
 	return again
 }
 
-// ownTxn returns c if it is a Take of lock.Check, and else nil. In a batch it would miss a NOSPACE
-// alarm, which older servers such as 3.4 do not apply to nested transactions.
-func ownTxn(c *driver.Claim) any {
-	if c.Op == driver.Take && contract.IsCheck(c.Name) {
-		return c
-	}
-	return nil
-}
-
 // neededLeases returns the leases that the claim's request needs.
 func neededLeases(c *driver.Claim) any {
 	if c.Op == driver.Free {
@@ -141,8 +128,8 @@ func neededLeases(c *driver.Claim) any {
 	return [2]*lease{cs.lock, cs.wait}
 }
 
-// exchangeSeparately splits a batch: claims for which cause returns the same value share a transaction,
-// so that one bad claim or lease fails no other. why is the error with which the batch was refused, or nil.
+// exchangeSeparately retries a batch that was refused with the error why. Claims for which cause
+// returns the same value share a transaction, so that one bad claim or lease fails no other.
 func (st *store) exchangeSeparately(ctx context.Context, claims []*driver.Claim, cause func(*driver.Claim) any, why error) (again []*driver.Claim) {
 	var mu sync.Mutex
 	sessionpool.Each(claims, cause, func(_ any, claims []*driver.Claim) {

@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"context"
 	"strconv"
 	"strings"
 )
@@ -31,4 +32,10 @@ func CheckNumber(name string) (n int, ok bool) {
 func IsCheck(name string) bool {
 	_, ok := CheckNumber(name)
 	return ok
+}
+
+// Prober is a store on which each lock leaves something behind, and that can test a write without one.
+type Prober interface {
+	// Probe returns the error that a Take would get now, or nil. It changes nothing.
+	Probe(ctx context.Context) error
 }
