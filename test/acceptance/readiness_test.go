@@ -41,8 +41,11 @@ func TestReadiness(t *testing.T) {
 
 			l := open(t, cmp.Or(d.FencedURL, d.URL))
 			must(t, lock.Check(bounded(t), l))
-			for _, s := range d.Servers {
+			for i, s := range d.Servers {
 				must(t, s.Kill())
+				if store == "redlock" && i == 0 { // two probes of one name can now split the vote
+					queues.do(func() { probeFromFiftyPods(t, d) })
+				}
 			}
 			if err := lock.Check(bounded(t), l); !errors.Is(err, lock.ErrUnavailable) {
 				t.Errorf("without a server: got %v, want ErrUnavailable", err)
