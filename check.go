@@ -46,6 +46,9 @@ var errCheckPassed = errors.New("check passed")
 func (l *locker) check(ctx context.Context) error {
 	const key = "" // which is not the name of a lock
 	noAnswerErr := noAnswer(ctx)
+	if l.isOver(ctx) {
+		return l.waitError(ctx, noAnswerErr)
+	}
 	t, err := l.tries.Join(ctx, l.open.Done(), key)
 	switch {
 	case errors.Is(err, errCheckPassed):

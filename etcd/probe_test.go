@@ -35,6 +35,11 @@ func TestCheck_OldOrNewServer_AddsNoRevisionAndSeesTheAlarm(t *testing.T) {
 		}
 		alarm(pb.AlarmRequest_DEACTIVATE)
 		must(t, lock.Check(ctx, l))
+
+		must(t, l.Close())
+		if err := lock.Check(ctx, l); !errors.Is(err, lock.ErrClosed) {
+			t.Errorf("got %v, want ErrClosed", err)
+		}
 	}
 }
 

@@ -33,8 +33,8 @@ const (
 //
 // If fn fails, or its host dies, another host takes over. A host tries again after pauses that grow
 // from a second to five minutes, until the next period begins. It waits for the lock for as long,
-// whatever the Locker's MaxWait is. Runs never overlap: the periods that pass during a long run or an
-// outage are skipped, and [Run].Previous shows the gap.
+// whatever the Locker's MaxWait is. Periods that pass entirely during a long run or an outage are
+// skipped, and [Run].Previous shows the gap.
 //
 // Loop logs fn's errors and missed periods, to the Locker's [lock.Logger] or else to [slog.Default]. It
 // does not recover from a panic. It returns only after fn has returned, for one of these reasons:

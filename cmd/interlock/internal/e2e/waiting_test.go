@@ -154,7 +154,7 @@ func TestWait_MaxWaitInURL_IsReplacedByTheFlag(t *testing.T) {
 	url := "file://" + t.TempDir()
 	h := take(t, rival(t, url), "n")
 	startLogged(t, url+"?max_wait=1h", "n", "--", "true").mustEnd(75)
-	waiter := startLogged(t, url+"?max_wait=1ms", "--wait=forever", "n", "--", "true")
+	waiter := startLogged(t, url+"?max_wait=1ms", "--second-url", "file://"+t.TempDir()+"?max_wait=1ms", "--wait=forever", "n", "--", "true")
 	waiter.says("waiting for n: held by")
 	expect.OK(t, h.Release(t.Context()))
 	waiter.mustEnd(0)
