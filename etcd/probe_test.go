@@ -16,7 +16,10 @@ func TestCheck_OldOrNewServer_AddsNoRevisionAndSeesTheAlarm(t *testing.T) {
 	t.Parallel()
 	for _, old := range []bool{true, false} {
 		addrs := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, System: old}).Addrs()
-		ctx, admin, l := expect.Context(t), clientOf(t, addrs), openURL(t, "etcd://"+addrs[0])
+		ctx, admin := expect.Context(t), clientOf(t, addrs)
+		l, err := lock.Open(ctx, "etcd://"+addrs[0])
+		must(t, err)
+		t.Cleanup(func() { l.Close() })
 		revision := func() int64 {
 			res, err := admin.Get(ctx, "any")
 			must(t, err)

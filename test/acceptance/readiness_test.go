@@ -63,7 +63,7 @@ func probeFromFiftyPods(t *testing.T, d *deployment) {
 	for i := range pods {
 		l, err := lock.Open(bounded(t), cmp.Or(d.FencedURL, d.URL), lock.Observe(func(context.Context, lock.Event) { events.Add(1) }))
 		must(t, err)
-		defer func() { must(t, l.Close()) }() //nolint:gocritic // all pods run until the end
+		defer func() { must(t, l.Close()) }()
 		pods[i] = l
 	}
 	for round := range 5 {
