@@ -49,6 +49,9 @@ var samples = []sample{
 	{"GORM prepared", true, func(ctx context.Context, s seller, cart map[string]int) error {
 		return orderWithGORM(ctx, s.inventory, s.prepared, cart)
 	}},
+	{"payment", true, func(ctx context.Context, s seller, cart map[string]int) error {
+		return orderAndPay(ctx, s.inventory, s.db, cart, func(context.Context, string) error { return nil }) // the inventory example has a provider
+	}},
 	{"placeOrder", true, func(ctx context.Context, s seller, cart map[string]int) error {
 		return placeOrder(ctx, s.inventory, s.db, cart)
 	}},

@@ -91,6 +91,22 @@ func orderWithGORM(ctx context.Context, inventory *lock.FencedLocker, orm *gorm.
 	})
 }
 
+func orderAndPay(ctx context.Context, inventory *lock.FencedLocker, db *sql.DB, cart map[string]int, charge func(context.Context, string) error) error {
+	const orderID = "1"
+	skus := slices.Collect(maps.Keys(cart))
+	return inventory.DoAll(ctx, skus, func(ctx context.Context, tokens map[string]lock.Token) error {
+		if err := lock.Confirm(ctx); err != nil { // asks the store about all locks of ctx
+			return err
+		}
+		if err := charge(ctx, "order:"+orderID); err != nil {
+			return err
+		}
+		return fence.Postgres.WriteAll(ctx, db, tokens, func(tx *sql.Tx) error {
+			return deduct(ctx, tx, cart)
+		})
+	})
+}
+
 func reserve(ctx context.Context, inventory *lock.FencedLocker, db *sql.DB, sku string) error {
 	return inventory.Do(ctx, sku, func(ctx context.Context, h *lock.FencedHandle) error {
 		if err := fence.Postgres.Raise(ctx, db, sku, h.Token()); err != nil {
