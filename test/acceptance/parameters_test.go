@@ -26,7 +26,7 @@ type variant struct {
 
 // The parameters of every Locker are in two sets, since those of the second hide the first's.
 const (
-	renewed   = "ttl=18s&grace=1s&max_hold=10m&owner=web-1"
+	renewed   = "ttl=18s&grace=1s&max_hold=10m&max_wait=1m&owner=web-1"
 	tokenBase = "&token_base=4000000000000000000"
 	unrenewed = "renew=false&min_hold=100ms"
 	tlsFiles  = "&ca=$CA&cert=$CERT&key=$KEY"
