@@ -26,7 +26,15 @@ func TestAcquire_RedlockOnMiniredis_ExcludesAndHandsOver(t *testing.T) {
 	if _, err := open(t, url).TryAcquire(ctx, "n"); !errors.Is(err, lock.ErrUnavailable) || !strings.Contains(err.Error(), "quarantine") {
 		t.Errorf("new servers: got %v, want them in quarantine", err)
 	}
-	a, b := open(t, url+"&quarantine=off"), open(t, url+"&quarantine=off")
+	checkHandOver(t, url+"&quarantine=off")
+}
+
+func TestAcquire_RedisOnMiniredis_ExcludesAndHandsOver(t *testing.T) {
+	checkHandOver(t, "redis://"+miniredis.RunT(t).Addr()+"?fencing=counter")
+}
+
+func checkHandOver(t *testing.T, url string) {
+	ctx, a, b := expect.Context(t), open(t, url), open(t, url)
 	for name, opts := range map[string][]lock.Option{"token": {lock.WithToken()}, "shared": {lock.Shared()}} {
 		h, err := a.Acquire(ctx, name, opts...)
 		expect.OK(t, err)
