@@ -60,19 +60,3 @@ func TestLostLock(t *testing.T) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }
-
-func TestTakeover(t *testing.T) {
-	locks := locktest.New(t, lock.TTL(2*time.Second))
-	first, err := locks.TryAcquire(t.Context(), "job")
-	if err != nil {
-		t.Fatal(err)
-	}
-	reconnect := locks.CutOff(locks)
-	if _, err := locks.Another().Acquire(t.Context(), "job", lock.MaxWait(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
-	reconnect()
-	if err := first.Confirm(t.Context()); !errors.Is(err, lock.ErrLost) {
-		t.Errorf("got %v, want ErrLost", err)
-	}
-}

@@ -54,11 +54,14 @@ func TestServersStopWithTheTest(t *testing.T) {
 	t.Setenv(urlVariable(storetest.Redlock), "")
 	var url string
 	storetest.Run(t, func(_ *testing.T, s *storetest.Store) { url = s.ServerURL }, storetest.Redlock)
+	checkStopped(t, url)
+}
+
+func checkStopped(t *testing.T, url string) {
+	t.Helper()
 	u, err := driver.ParseURL(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, addr := range u.Addrs("6379") {
+	expect.OK(t, err)
+	for _, addr := range u.Hosts {
 		if conn, err := net.DialTimeout("tcp", addr, time.Minute); err == nil {
 			conn.Close()
 			t.Errorf("%s still accepts connections", addr)
@@ -108,6 +111,8 @@ func TestFailuresNameTheRemedy(t *testing.T) {
 	for _, kind := range storetest.All() {
 		t.Setenv("INTERLOCK_SERVERS", "container")
 		startFails(t, kind, "DOCKER_HOST", "start Docker, install", urlVariable(kind), "Colima", "TESTCONTAINERS_RYUK_DISABLED=true")
+		replicate := func(t testing.TB) { storetest.StartReplicated(t, kind) }
+		callFails(t, replicate, "DOCKER_HOST", "start Docker, or install")
 
 		t.Setenv("INTERLOCK_SERVERS", "docker")
 		startFails(t, kind, "use env, process or container")
@@ -115,6 +120,7 @@ func TestFailuresNameTheRemedy(t *testing.T) {
 		t.Setenv("INTERLOCK_SERVERS", "env")
 		t.Setenv(urlVariable(kind), string(kind)+"://user:s3cret@127.0.0.1:port")
 		startFails(t, kind, urlVariable(kind), "unset it")
+		callFails(t, replicate, "only servers that it has started", "INTERLOCK_SERVERS=env")
 	}
 }
 

@@ -41,8 +41,9 @@ func TestServerRequiresDigest(t *testing.T) {
 }
 
 func TestReadOnlyServer_Long(t *testing.T) {
-	t.Setenv("JAVA_TOOL_OPTIONS", "-Dreadonlymode.enabled=true") // zoo.cfg has no such setting
 	z := testserver.NeedZooKeeper(t, testserver.ZooKeeperOptions{Members: 2})
+	z.AllowReadOnly(z.Members[0])
+	must(t, z.Members[0].Restart())
 	must(t, z.Members[1].Kill())
 	within(t, time.Minute, "the server is read-only", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), zkclient.ProbeTimeout)

@@ -111,8 +111,8 @@ func (l *zooKeeperLink) cut(c *Cell) {
 
 // makeZooKeeperReadOnly restarts a server with addresses at which nobody answers it or looks for it.
 func makeZooKeeperReadOnly(c *Cell) {
-	c.Setenv("JAVA_TOOL_OPTIONS", "-Dreadonlymode.enabled=true") // zoo.cfg has no such setting
 	m := zooKeeperOf(c).Members[0]
+	zooKeeperOf(c).AllowReadOnly(m)
 	restartZooKeeperWith(c, m, func(line, _ string) string { return strings.Replace(line, "127.0.0.1", "127.0.0.2", 1) })
 	awaitZooKeeperStatus(c, m, "Mode: read-only")
 	checkService(c)

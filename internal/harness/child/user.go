@@ -22,6 +22,7 @@ func (u *User) Own(path string) error {
 // Run runs cmd as the user, without input, and waits for it. An error includes its output.
 func (u *User) Run(cmd *exec.Cmd) error {
 	u.apply(cmd)
+	cmd.Env = withoutServerSettings(cmd.Environ())
 	cmd.Stdin = strings.NewReader("")
 	p, err := Start(cmd, nil)
 	if err != nil {

@@ -39,6 +39,7 @@ func startRedisProcess(ctx context.Context, o RedisOptions) (_ *Redis, err error
 	dir := cmp.Or(o.Dir, tempDir)
 	p := &process{tempDir: tempDir, Server: child.Server{
 		Path: path, Dir: dir, LogFile: filepath.Join(dir, "redis.log"), ShutdownTimeout: shutdownTimeout(o.Stock),
+		Env: []string{"LC_ALL=C"}, // since 7.2 it exits without a valid locale
 	}}
 	r := &Redis{o: o, addr: loopback(port), port: port, dir: dir, host: p}
 	defer func() {
@@ -54,7 +55,7 @@ func startRedisProcess(ctx context.Context, o RedisOptions) (_ *Redis, err error
 		}
 	}
 	if o.FakeClock {
-		p.Env = slices.Concat(env, []string{clockFileEnv(dir)})
+		p.Env = slices.Concat(p.Env, env, []string{clockFileEnv(dir)})
 		if err := setClock(dir, 0); err != nil {
 			return nil, err
 		}
