@@ -86,6 +86,9 @@ func TestReport_Cells_AreTrueWithoutNotes(t *testing.T) {
 		result("zookeeper", lock.FencingConsensus, lock.FaultRestart|cluster, 100),
 	}}
 	r.Results[0].TokenOneName = 0
+	if text := r.String(); !strings.Contains(text, "DECLARED GUARANTEES") || !strings.Contains(text, "DECLARED FEATURES") {
+		t.Errorf("what the stores declare is not marked:\n%s", text)
+	}
 	checkRows(t, r,
 		"Survives a restart | no | no | yes | yes",
 		"Survives a server loss | no | yes | with 3 servers | yes",

@@ -17,7 +17,7 @@ func (c comparison) facts() []Section {
 		return c.guarantee("Survives a "+fault.String(), func(g guarantees) string { return survival(g, fault) })
 	}
 	return []Section{
-		{"Guarantees", []Row{
+		{"Declared guarantees", []Row{
 			c.row("Store", func(x *result) Cell { return Cell{Text: x.Guarantees.Backend} }),
 			c.guarantee("Suits correctness", suitsCorrectness),
 			c.guarantee("Fencing tokens", func(g guarantees) string { return g.Fencing.String() }),
@@ -28,7 +28,7 @@ func (c comparison) facts() []Section {
 			survives(driver.FaultPartition),
 			survives(driver.FaultClock),
 		}},
-		{"Features", []Row{
+		{"Declared features", []Row{
 			c.guarantee("Shortest TTL", func(g guarantees) string { return formatTTL(g.MinTTL) }),
 			c.guarantee("Longest TTL", func(g guarantees) string { return formatTTL(g.MaxTTL) }),
 			c.flag("Extend to another TTL", func(g guarantees) bool { return g.Extend }),
@@ -75,6 +75,7 @@ func (c comparison) notes() (notes []string) {
 	add(func(g guarantees) bool { return g.Backend == "postgres" || g.Backend == "mysql" },
 		"On Postgres and MySQL, the slower SQL table (postgres+table://, mysql+table://) has job records and tickets, and its locks outlast a connection.")
 	return append(notes,
+		"Guarantees, features and whether recovery grows with the TTL are what each store declares, and are not measured. To test a failover, use package storetest.",
 		"A restart is a crash of all servers. In a partition, the servers are cut off from each other.",
 		"Job records run a job once per period. Tickets pass a lock to a later process.",
 		"Hand-off is the time from a release until a waiter has the lock, and recovery the time from a crash. If recovery grows with the TTL, expect it to take about the configured TTL.")

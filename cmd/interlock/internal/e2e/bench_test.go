@@ -51,7 +51,7 @@ func TestBench(t *testing.T) {
 	}
 	t.Log("\n" + out)
 	checkRows(t, out,
-		`GUARANTEES redis file redis-2`,
+		`DECLARED GUARANTEES redis file redis-2`,
 		`Store redis file redis`,
 		`Suits correctness no( opt-in){2}`,
 		`Frozen holder's lock ends after TTL never after TTL`,
@@ -80,7 +80,7 @@ func TestBench_RedlockEntryWithCounter_HasNoEmptyCell(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("exit code %d: %s%s", code, out, errOut)
 	}
-	checkRows(t, out, `GUARANTEES stock`, `Fencing tokens volatile`, `Acquire and release, p50 FIGURE\n with tokens FIGURE`,
+	checkRows(t, out, `DECLARED GUARANTEES stock`, `Fencing tokens volatile`, `Acquire and release, p50 FIGURE\n with tokens FIGURE`,
 		`Longest wait FIGURE`, `Recovery FIGURE`, `stock at `+strings.Join(nodes, ", "))
 	page, err := os.ReadFile(path)
 	expect.OK(t, err)
@@ -164,7 +164,7 @@ func TestBenchOfAll_Long(t *testing.T) {
 func TestBench_EqualURLs_AreMeasuredOnce(t *testing.T) {
 	args := []string{"memory://a", "memory://a", "memory://b"}
 	out, _, _ := bench(t, args...)
-	checkRows(t, out, `GUARANTEES memory memory-3`, `memory-2 has the same URL as memory.*`)
+	checkRows(t, out, `DECLARED GUARANTEES memory memory-3`, `memory-2 has the same URL as memory.*`)
 
 	out, _, _ = bench(t, append(args, "--json")...)
 	var report struct {
