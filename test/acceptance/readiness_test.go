@@ -32,7 +32,9 @@ func TestReadiness(t *testing.T) {
 			d := deploy(t, setup, catalog.Options{Rights: []string{"+scan"}}) // which only List needs
 			d.AwaitQuarantine(t)
 			queues.do(func() { probeFromFiftyPods(t, d) })
-			if left := probeKeys(t, d); len(left) > 0 {
+			if store == "zookeeper" { // the server deletes a container that its creator found in use, once a minute
+				await(t, "the end of the probes' containers", func() bool { return len(probeKeys(t, d)) == 0 })
+			} else if left := probeKeys(t, d); len(left) > 0 {
 				t.Errorf("the probes have left %q", left)
 			}
 			if store == "file" {
@@ -119,6 +121,7 @@ func probeKeys(t *testing.T, d *deployment) (keys []string) {
 		}
 	case *catalog.ZooKeeper:
 		client := admin.Client(t)
+		defer client.Close()
 		must(t, client.AddAuth("digest", []byte(catalog.User+":"+password)))
 		keys, _, err = client.Children(admin.Root)
 	case nil:

@@ -91,7 +91,7 @@ func withWrongPassword(t *testing.T, d *catalog.Deployment) string {
 	return strings.Replace(d.URL, k.AppConfig, path, 1)
 }
 
-func TestStartIfDown_TLSMistakesFail_Long(t *testing.T) {
+func TestStartIfDown_TLS_OnlyAMissingFileFails_Long(t *testing.T) {
 	for _, name := range []string{"redis", "redlock", "etcd", "zookeeper", "postgres", "postgres-table", "mysql", "mariadb-table"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -99,7 +99,13 @@ func TestStartIfDown_TLSMistakesFail_Long(t *testing.T) {
 			if strings.HasPrefix(name, "postgres") {
 				url, ca = catalog.WithQuery(url, "sslmode=verify-full"), "sslrootcert="
 			}
-			wantMistake(t, "untrusted certificate", url, lock.ErrRefused)
+			l, err := startIfDown(t, url) // the certificate may be being replaced
+			must(t, err)
+			defer l.Close()
+			expect.Within(t, timeout, "an outage that names the certificate", func() bool {
+				err := try(t, l)
+				return errors.Is(err, lock.ErrUnavailable) && strings.Contains(err.Error(), "unknown authority")
+			})
 			wantMistake(t, "missing CA file", catalog.WithQuery(url, ca+filepath.Join(t.TempDir(), "ca.pem")), lock.ErrInvalid)
 		})
 	}
