@@ -17,12 +17,17 @@ func TestDesign_LinkedFunctions_Exist(t *testing.T) {
 	}
 	for _, match := range links {
 		receiver, name, file := match[1], match[2], match[3]
-		declaration := `(?m)^(func|type|var|const) ` + name + `\b|^\t` + name + ` += `
-		if receiver != "" {
-			declaration = `(?m)^func \((\w+ )?\*?` + receiver + `(\[\w+\])?\) ` + name + `\(`
-		}
-		if !regexp.MustCompile(declaration).MatchString(read(t, filepath.Join("internals", file))) {
+		if !declares(read(t, filepath.Join("internals", file)), receiver, name) {
 			t.Errorf("%s: the file has no such declaration", match[0])
 		}
 	}
+}
+
+// declares reports whether Go source declares name, as a method if receiver is set.
+func declares(source, receiver, name string) bool {
+	declaration := `(?m)^(func|type|var|const) ` + name + `\b|^\t` + name + ` += `
+	if receiver != "" {
+		declaration = `(?m)^func \((\w+ )?\*?` + receiver + `(\[\w+\])?\) ` + name + `\(`
+	}
+	return regexp.MustCompile(declaration).MatchString(source)
 }

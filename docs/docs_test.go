@@ -86,8 +86,8 @@ func TestCommandHelp(t *testing.T) {
 	}
 }
 
-// TestLinks wants each relative link to lead to a file, and to a heading if it
-// names one.
+// TestLinks wants each link within the project to lead to a file, and to a heading or
+// a declaration if it names one.
 func TestLinks(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	headings := make(map[string][]string)
@@ -97,7 +97,8 @@ func TestLinks(t *testing.T) {
 		}
 		return headings[page]
 	}
-	for _, page := range pages(t) {
+	for _, page := range append(pages(t), "../examples/hotarticle/README.md") { // whose Go is not compiled
+		checkURLs(t, page)
 		for _, m := range link.FindAllStringSubmatch(withoutCode(read(t, page)), -1) {
 			if strings.Contains(m[1], "://") {
 				continue

@@ -60,10 +60,10 @@ func (c *cell) draw(t *testing.T, path, title string) {
 			last = c.began.Add(end)
 		}
 		from, to, y := x(tr.since.Sub(c.began)), x(last.Sub(c.began)), lanes+44*i
-		fmt.Fprintf(&b, "<text class=\"soft\" x=\"20\" y=\"%d\">%s</text><rect class=\"%[2]s\" x=\"%d\" y=\"%d\" width=\"%d\" height=\"30\" rx=\"5\"/><text class=\"on\" x=\"%d\" y=\"%[1]d\">trusts in it</text>\n",
+		fmt.Fprintf(&b, "<text class=\"soft\" x=\"20\" y=\"%d\">%s</text><rect class=\"%[2]s\" x=\"%d\" y=\"%d\" width=\"%d\" height=\"30\" rx=\"5\"/><text class=\"on\" x=\"%d\" y=\"%[1]d\">holds the lock</text>\n",
 			y+20, tr.who, from, y, max(to-from, 2), (from+to)/2)
 		if both := before.Sub(tr.since); i > 0 && both > 0 {
-			fmt.Fprintf(&b, "<rect class=\"r\" x=\"%d\" y=\"%d\" width=\"%d\" height=\"%d\"/><text class=\"bad\" x=\"%d\" y=\"34\" text-anchor=\"end\">two hold it for %s</text>\n",
+			fmt.Fprintf(&b, "<rect class=\"r\" x=\"%d\" y=\"%d\" width=\"%d\" height=\"%d\"/><text class=\"bad\" x=\"%d\" y=\"34\" text-anchor=\"end\">two holders for %s</text>\n",
 				from, lanes-8, x(before.Sub(c.began))-from, bottom-lanes+8, right, about(both))
 		}
 		before = last

@@ -55,7 +55,7 @@ var groups = []group{
 		{name: "full", seen: "mike-marcacci/node-redlock#11", what: "Does release work when memory is full?", play: full, on: onRedis},
 		{name: "script-flush", seen: "leandromoreira/redlock-rb#27", what: "Does release work after `SCRIPT FLUSH`?", play: scriptFlush, on: onRedis},
 		{name: "restart", seen: "go-redsync/redsync#149", what: "The server restarts empty. Does the holder notice before another acquires?", play: restart, on: onRedis},
-		{name: "fail-over", what: "A failover loses the lock. Does the holder notice in time?", play: failOver, on: onRedis, picture: "A fail-over of Redis that loses a lock"},
+		{name: "fail-over", what: "A failover loses the lock. Does the holder notice in time?", play: failOver, on: onRedis, picture: "A failover to a replica that lacks the lock"},
 		{name: "polled-fail-over", what: "The same, if the holder polls.", play: polled(failOver), on: onRedis},
 		{name: "clock", what: "The server's clock jumps a minute ahead. Does the holder notice in time?", play: clock, on: onRedis},
 		{name: "eviction", what: "The server evicts keys. Is the lock kept?", play: eviction, on: onRedis},

@@ -132,7 +132,7 @@ func failOver(c *cell) outcome {
 			c.t.Fatal(err)
 		}
 		c.redisDo(standby, "REPLICAOF", "NO", "ONE")
-		c.say("the master is dead, and its replica in its place")
+		c.say("the master has died, and its replica is promoted")
 		c.place.addrs = []string{standby.Addr()}
 		return c.user("B", long)
 	})
