@@ -3,6 +3,7 @@ package testserver
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"sync"
 )
@@ -43,17 +44,17 @@ func newPod(ctx context.Context, image string, idle []string, room int) (*pod, e
 	return p, err
 }
 
-// join gives the next port to a server.
-func (p *pod) join() (int, error) {
+// join gives the next port to a server. The caller disposes of it, even if it never runs.
+func (p *pod) join() (*inPod, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.ports) == 0 {
-		return 0, errors.New("no port is left in this network of containers: a master has room for two replicas")
+		return nil, errors.New("no port is left in this network of containers: a master has room for two replicas")
 	}
 	port := p.ports[0]
 	p.ports = p.ports[1:]
 	p.users++
-	return port, nil
+	return &inPod{pod: p, port: port}, nil
 }
 
 // leave removes the network with its last server.
@@ -68,29 +69,41 @@ func (p *pod) leave() error {
 
 // inPod is a server in a pod.
 type inPod struct {
-	*contained
-	pod  *pod
-	left sync.Once
+	*contained // nil until it runs
+	pod        *pod
+	port       int
+	tempDir    string // on this host; empty: none
+	left       sync.Once
+}
+
+func (c *inPod) run(ctx context.Context, spec ContainerSpec) (err error) {
+	spec.NetworkOf = c.pod.holder.id
+	c.contained, err = runContained(ctx, spec)
+	return err
 }
 
 func (c *inPod) dispose() (err error) {
-	c.left.Do(func() { err = errors.Join(c.contained.dispose(), c.pod.leave()) })
+	c.left.Do(func() {
+		if c.contained != nil {
+			err = c.contained.dispose()
+		}
+		err = errors.Join(err, c.pod.leave(), os.RemoveAll(c.tempDir))
+	})
 	return err
 }
 
 // run starts a server on the next port, and does not wait for it.
 func (p *pod) run(ctx context.Context, image string, probe probeFunc, specFor func(port int) ContainerSpec) (*Member, error) {
-	port, err := p.join()
+	c, err := p.join()
 	if err != nil {
 		return nil, err
 	}
-	spec := specFor(port)
-	spec.Image, spec.NetworkOf = image, p.holder.id
-	c, err := runContained(ctx, spec)
-	if err != nil {
-		return nil, errors.Join(err, p.leave())
+	spec := specFor(c.port)
+	spec.Image = image
+	if err := c.run(ctx, spec); err != nil {
+		return nil, errors.Join(err, c.dispose())
 	}
-	return &Member{addr: loopback(port), host: &inPod{contained: c, pod: p}, probe: probe}, nil
+	return &Member{addr: loopback(c.port), host: c, probe: probe}, nil
 }
 
 // startContainers runs the n servers of a cluster, and returns when all are ready. If there is room

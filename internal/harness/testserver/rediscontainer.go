@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"sync"
 )
 
 // Folders inside of a Redis's container.
@@ -14,24 +13,6 @@ const (
 	dataInContainer  = "/data"
 	certsInContainer = "/certs"
 )
-
-// redisContainer is a Redis in a container.
-type redisContainer struct {
-	*contained
-	pod      *pod
-	certsDir string // on this host; empty: none
-	disposed sync.Once
-}
-
-func (c *redisContainer) dispose() (err error) {
-	c.disposed.Do(func() {
-		err = errors.Join(c.contained.dispose(), c.pod.leave())
-		if c.certsDir != "" {
-			err = errors.Join(err, os.RemoveAll(c.certsDir))
-		}
-	})
-	return err
-}
 
 func startRedisContainer(ctx context.Context, o RedisOptions) (*Redis, error) {
 	if o.FakeClock {
@@ -59,7 +40,7 @@ func (o RedisOptions) network(ctx context.Context, image string) (*pod, error) {
 		near = o.ReplicaOf
 	}
 	if near != nil {
-		c, ok := near.host.(*redisContainer)
+		c, ok := near.host.(*inPod)
 		if !ok {
 			return nil, fmt.Errorf("the redis at %s is in no container, and one in a container cannot reach it", near.addr)
 		}
@@ -69,29 +50,24 @@ func (o RedisOptions) network(ctx context.Context, image string) (*pod, error) {
 }
 
 func startContained(ctx context.Context, image string, in *pod, o RedisOptions) (_ *Redis, err error) {
-	port, err := in.join()
+	c, err := in.join()
 	if err != nil {
 		return nil, err
 	}
-	r := &Redis{o: o, addr: loopback(port), port: port}
-	c := &redisContainer{pod: in}
 	defer func() {
-		switch {
-		case err == nil:
-		case r.host != nil:
-			err = errors.Join(err, r.Stop())
-		default:
-			err = errors.Join(err, in.leave(), os.RemoveAll(c.certsDir))
+		if err != nil {
+			err = errors.Join(err, c.dispose())
 		}
 	}()
+	r := &Redis{o: o, addr: loopback(c.port), port: c.port, host: c}
 
 	files := map[string][]byte{}
 	var inside *Certs
 	if o.TLS {
-		if c.certsDir, err = os.MkdirTemp("", "interlock-certs-"); err != nil {
+		if c.tempDir, err = os.MkdirTemp("", "interlock-certs-"); err != nil {
 			return nil, err
 		}
-		if r.certs, err = makeCerts(c.certsDir); err != nil {
+		if r.certs, err = makeCerts(c.tempDir); err != nil {
 			return nil, err
 		}
 		inside = &Certs{CA: path.Join(certsInContainer, "ca.crt"), serverCert: path.Join(certsInContainer, "server.crt"), serverKey: path.Join(certsInContainer, "server.key")}
@@ -104,21 +80,13 @@ func startContained(ctx context.Context, image string, in *pod, o RedisOptions) 
 	if o.sentinel != "" {
 		files[path.Join(dataInContainer, sentinelFile)] = []byte(o.sentinel)
 	}
-	args, err := redisArgs(o, port, "0.0.0.0", dataInContainer, inside)
+	args, err := redisArgs(o, c.port, "0.0.0.0", dataInContainer, inside)
 	if err != nil {
 		return nil, err
 	}
-	c.contained, err = runContained(ctx, ContainerSpec{
-		Image:      image,
-		Entrypoint: []string{"redis-server"},
-		Cmd:        args,
-		WorkingDir: dataInContainer,
-		Files:      files,
-		NetworkOf:  in.holder.id,
-	})
-	if err != nil {
+	spec := ContainerSpec{Image: image, Entrypoint: []string{"redis-server"}, Cmd: args, WorkingDir: dataInContainer, Files: files}
+	if err := c.run(ctx, spec); err != nil {
 		return nil, err
 	}
-	r.host = c
 	return r, r.awaitUp(ctx)
 }
