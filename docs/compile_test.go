@@ -70,6 +70,7 @@ var importsOf = map[string]string{
 	"pgxpool":  "github.com/jackc/pgx/v5/pgxpool", "once": "github.com/interlock-go/lock/once", "io": "io",
 	"http": "net/http", "maps": "maps", "slices": "slices", "strings": "strings",
 	"pgx": "github.com/jackc/pgx/v5", "pgxfence": "github.com/interlock-go/lock/fence/pgxfence", "gorm": "gorm.io/gorm",
+	"hotarticle": "github.com/interlock-go/lock/examples/hotarticle",
 }
 
 // TestGoCompiles compiles the Go of all pages.

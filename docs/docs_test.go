@@ -22,7 +22,11 @@ func pages(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found = append(found, "../examples/README.md", "../examples/inventory/README.md", "../test/README.md")
+	examples, err := filepath.Glob("../examples/*/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	found = slices.Concat(found, examples, []string{"../examples/README.md", "../test/README.md"})
 	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && filepath.Ext(path) == ".md" {
 			found = append(found, path)
@@ -97,7 +101,7 @@ func TestLinks(t *testing.T) {
 		}
 		return headings[page]
 	}
-	for _, page := range append(pages(t), "../examples/hotarticle/README.md") { // whose Go is not compiled
+	for _, page := range pages(t) {
 		checkURLs(t, page)
 		for _, m := range link.FindAllStringSubmatch(withoutCode(read(t, page)), -1) {
 			if strings.Contains(m[1], "://") {
