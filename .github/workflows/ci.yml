@@ -25,7 +25,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container: &debian
-      image: golang:1.26-bookworm # as root on Debian 12, the scripts install the servers
+      image: golang:1.27-bookworm # as root on Debian 12, the scripts install the servers
       # --init reaps orphans, or a killed process would seem to live on. Tests mount small disks and
       # create PID namespaces, and make nightly starts a container engine, which needs the host's
       # cgroups and a /tmp that is no overlay. Each Postgres takes shared memory.
@@ -50,7 +50,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26"}
+        with: {go-version: "1.27"}
       - id: plan
         run: |
           jobs=$(scripts/stages -jobs nightly)
@@ -86,7 +86,7 @@ jobs:
       - run: git config --global core.autocrlf false # tests compare files byte by byte
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26"}
+        with: {go-version: "1.27"}
       - run: go test ./... ./cmd/interlock/... ./test/sim ./internal/harness/torture
       - if: runner.os == 'macOS'
         run: make demo quick # the scripts, on bash 3.2 and BSD's tools
