@@ -2,6 +2,7 @@ package pgxfence
 
 import (
 	"errors"
+	"io"
 	"net"
 	"testing"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// pgx says "conn closed" in both cases, and only SafeToRetry tells them apart.
+// The server hangs up on the first COMMIT, so pgx does not send the second.
 func TestCommit_ConnectionClosed_UnconfirmedOnlyIfSent(t *testing.T) {
 	config, err := pgconn.ParseConfig("host=127.0.0.1 sslmode=disable")
 	if err != nil {
@@ -29,11 +30,14 @@ func TestCommit_ConnectionClosed_UnconfirmedOnlyIfSent(t *testing.T) {
 		defer server.Close()
 		_, _ = pgproto3.NewBackend(server, server).Receive()
 	}()
-	for _, sent := range []bool{true, false} {
+	for _, c := range []struct {
+		want error
+		sent bool
+	}{{io.ErrUnexpectedEOF, true}, {pgconn.ErrConnClosed, false}} {
 		_, cause := conn.Exec(expect.Context(t), "commit").ReadAll()
 		err := fencing.Committed("r", cause)
-		if !errors.Is(err, pgconn.ErrConnClosed) || errors.Is(err, fencewrite.ErrUnconfirmed) != sent {
-			t.Errorf("got %v, want a closed connection and ErrUnconfirmed: %v", err, sent)
+		if !errors.Is(err, c.want) || errors.Is(err, fencewrite.ErrUnconfirmed) != c.sent {
+			t.Errorf("got %v, want %v and ErrUnconfirmed: %v", err, c.want, c.sent)
 		}
 	}
 }
