@@ -73,7 +73,7 @@ func TestCommandHelp(t *testing.T) {
 		for _, m := range call.FindAllStringSubmatch(read(t, page), -1) {
 			own, _, _ := strings.Cut(m[2], " -- ")
 			for _, flag := range flags.FindAllString(own, -1) {
-				if !strings.Contains(help(m[1]), " "+flag+" ") {
+				if !regexp.MustCompile(" " + flag + `[ \[]`).MatchString(help(m[1])) {
 					t.Errorf("%s: interlock %s has no flag %s", page, m[1], flag)
 				}
 			}
