@@ -134,7 +134,7 @@ func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
 	if mode == sslVerifyIdentity {
 		return
 	}
-	config.TLS.InsecureSkipVerify = true
+	config.TLS.InsecureSkipVerify = true //nolint:gosec // the mode asks for it
 	if config.TLS.RootCAs != nil { // a CA is never ignored
 		urltls.VerifyChainOnly(config.TLS)
 	} else if mode == sslVerifyCA { // the mysql command refuses that too
@@ -147,7 +147,7 @@ func limitTLSVersions(u *driver.URL, s urlparam.Settings, config *tls.Config) {
 	switch v12, v13 := slices.Contains(versions, "tlsv1.2"), slices.Contains(versions, "tlsv1.3"); {
 	case !s.Has("tls-version"), v12 && v13:
 	case v12:
-		config.MaxVersion = tls.VersionTLS12
+		config.MaxVersion = tls.VersionTLS12 //nolint:gosec // the URL asks for it
 	case v13:
 		config.MinVersion = tls.VersionTLS13
 	default:

@@ -73,7 +73,7 @@ func (a *Access) configureVerification(u *driver.URL, s urlparam.Settings) {
 	case s.On("tls_verify_node_host") && (skip || s.Off("ssl_check_hostname") || a.TLS.ServerName != ""):
 		u.Mistake("tls_verify_node_host conflicts with another parameter for the check of the host name: remove one")
 	case skip:
-		a.TLS.InsecureSkipVerify = true
+		a.TLS.InsecureSkipVerify = true //nolint:gosec // the URL asks for it
 	case s.Off("ssl_check_hostname"):
 		urltls.VerifyChainOnly(a.TLS)
 	}
