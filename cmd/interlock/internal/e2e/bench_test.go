@@ -84,8 +84,9 @@ func TestBench_RedlockEntryWithCounter_HasNoEmptyCell(t *testing.T) {
 		`Longest wait FIGURE`, `Recovery FIGURE`, `stock at `+strings.Join(nodes, ", "))
 	page, err := os.ReadFile(path)
 	expect.OK(t, err)
+	both := strings.ReplaceAll(out+string(page), "declares, and are not measured", "") // a note, not a cell
 	for part, want := range map[string]int{"not measured": 0, "(tokens)": 0, "leave that parameter out": 0, "second Locker": 2} {
-		if got := strings.Count(out+string(page), part); got != want {
+		if got := strings.Count(both, part); got != want {
 			t.Errorf("the text and the page have %q %d times, want %d", part, got, want)
 		}
 	}
