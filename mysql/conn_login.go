@@ -17,7 +17,7 @@ import (
 // and so does caching_sha2_password without TLS.
 func logIn(ctx context.Context, db *sql.DB) (conn *sql.Conn, err error) {
 	defer errclass.RecoverFIPS(&err, "use caching_sha2_password for the user and as the server's default, or a client certificate without a password")
-	if conn, err = db.Conn(ctx); errclass.IsForbiddenByFIPS(err) && strings.HasPrefix(err.Error(), "crypto/rsa") {
+	if conn, err = db.Conn(ctx); errclass.IsForbiddenByFIPS(err) && strings.Contains(err.Error(), "crypto/rsa") {
 		err = fmt.Errorf("use TLS, without which the password is encrypted with RSA and SHA-1: %w", err)
 	}
 	return conn, err
