@@ -13,6 +13,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
@@ -43,7 +44,25 @@ func TestCheck_FiftyLockersAtOnce_PassUnseen(t *testing.T) {
 		if events.Load() > 0 {
 			t.Errorf("Observers were told of %d events", events.Load())
 		}
-		wantErr(t, "the first probe's name", lock.TryDo(t.Context(), l, "interlock-check:0", noWork))
+		for n := range contract.CheckNames {
+			wantErr(t, "a probe's name", lock.TryDo(t.Context(), l, contract.CheckName(n), noWork))
+		}
+	})
+}
+
+// MinIO makes the writers of one object wait for each other, and fifty of them wait for seconds.
+func TestCheck_NewLockers_BeginOnSeveralOfAFewNames(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lockers := map[string]int{}
+		for range 100 {
+			s := newFake()
+			l, _ := on(t, s)
+			wantErr(t, "Check", lock.Check(t.Context(), l))
+			lockers[s.requests[0].Name]++
+		}
+		if len(lockers) < 8 || len(lockers) > 16 {
+			t.Errorf("got these Lockers for each name: %v, want 8 to 16 names", lockers)
+		}
 	})
 }
 
