@@ -134,7 +134,8 @@ func configureTLS(u *driver.URL, s urlparam.Settings, config *client.Config) {
 	if mode == sslVerifyIdentity {
 		return
 	}
-	config.TLS.InsecureSkipVerify = true //nolint:gosec // the mode asks for it
+	//nolint:gosec // the mode asks for it
+	config.TLS.InsecureSkipVerify = true
 	if config.TLS.RootCAs != nil { // a CA is never ignored
 		urltls.VerifyChainOnly(config.TLS)
 	} else if mode == sslVerifyCA { // the mysql command refuses that too
