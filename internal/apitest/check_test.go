@@ -52,18 +52,18 @@ func TestCheck_FiftyLockersAtOnce_PassUnseen(t *testing.T) {
 
 // MinIO makes the writers of one object wait for each other, and fifty of them wait for seconds.
 func TestCheck_NewLockers_BeginOnSeveralOfAFewNames(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		lockers := map[string]int{}
-		for range 100 {
+	lockers := map[string]int{}
+	for range 100 {
+		virtualtime.Test(t, func(t *testing.T) {
 			s := newFake()
 			l, _ := on(t, s)
 			wantErr(t, "Check", lock.Check(t.Context(), l))
 			lockers[s.requests[0].Name]++
-		}
-		if len(lockers) < 8 || len(lockers) > 16 {
-			t.Errorf("got these Lockers for each name: %v, want 8 to 16 names", lockers)
-		}
-	})
+		})
+	}
+	if len(lockers) < 8 || len(lockers) > 16 {
+		t.Errorf("got these Lockers for each name: %v, want 8 to 16 names", lockers)
+	}
 }
 
 func TestCheck_ConcurrentCalls_ShareAProbeThatBeganAfterThem(t *testing.T) {
