@@ -5,6 +5,13 @@ import (
 	"time"
 )
 
+const (
+	// slowAttempt is the time after which an attempt to connect may be hanging.
+	slowAttempt = time.Second
+	// throttleFor is how long attempts are throttled after a slow one has failed.
+	throttleFor = time.Minute
+)
+
 // The methods in this file need p.mu.
 
 // isPaused reports whether it is too soon after a failure to connect again.
@@ -12,8 +19,18 @@ func (p *Pool[C]) isPaused() bool {
 	if p.last.Err == nil || time.Since(p.last.Ended) >= p.config.Pause {
 		return false
 	}
-	quick := p.last.Ended.Sub(p.last.Began) < time.Second // slow failures flood nobody
-	return len(p.open) > 0 || quick && p.config.MaxFailures > 0 && p.failures >= p.config.MaxFailures
+	return len(p.open) > 0 || !p.last.isSlow() && p.config.MaxFailures > 0 && p.failures >= p.config.MaxFailures
+}
+
+func (o Outcome) isSlow() bool { return o.Ended.Sub(o.Began) >= slowAttempt }
+
+// throttle returns how long the next attempt must wait for those under way. A server that lacks CPU
+// time lets concurrent TLS handshakes or logins all time out, and answers no request meanwhile.
+func (p *Pool[C]) throttle() time.Duration {
+	if len(p.attempts) == 0 || time.Since(p.timedOut) >= throttleFor {
+		return 0
+	}
+	return slowAttempt - time.Since(p.attempts[len(p.attempts)-1].began)
 }
 
 // connectForWaiters begins an attempt for each waiter, since an earlier caller's may hang.
@@ -21,6 +38,10 @@ func (p *Pool[C]) connectForWaiters() {
 	for _, w := range p.waiters {
 		if w.connecting {
 			continue
+		}
+		if wait := p.throttle(); wait > 0 && !w.urgent {
+			p.throttled.Reset(wait)
+			return
 		}
 		if !p.makeRoom() {
 			return
@@ -98,12 +119,12 @@ func (p *Pool[C]) connect(w *waiter[C]) *member[C] {
 // connectFailed acts on p.last.
 func (p *Pool[C]) connectFailed() {
 	p.failures++
+	if p.last.isSlow() {
+		p.timedOut = p.last.Ended
+	}
 	if len(p.open) == 0 {
 		p.fail(p.last.Err, func(w *waiter[C]) bool { return !w.connecting && !w.since.After(p.last.Began) })
 	}
 	p.failStalled()
-	time.AfterFunc(p.config.Pause, func() {
-		p.mu.Lock()
-		p.settleAndUnlock()
-	})
+	time.AfterFunc(p.config.Pause, p.settle)
 }

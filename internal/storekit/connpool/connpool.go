@@ -9,6 +9,7 @@
 //     one, or a server whose login takes longer than a request could never be reached.
 //  4. Callers get connections in order of arrival, urgent ones first. If no new one can be had,
 //     they wait for those in use.
+//  5. After an attempt has timed out, those for callers that are not urgent are throttled.
 package connpool
 
 import (
@@ -64,7 +65,9 @@ type Pool[C comparable] struct {
 	replacement *member[C]   // the last attempt that Replace began
 	returned    time.Time    // of the last Put
 	last        Outcome
-	failures    int // attempts that have failed in a row
+	failures    int         // attempts that have failed in a row
+	timedOut    time.Time   // when a slow attempt last failed
+	throttled   *time.Timer // calls settle when the next attempt may begin
 }
 
 // Outcome is that of an attempt to connect.
@@ -87,6 +90,8 @@ type member[C comparable] struct {
 func New[C comparable](config Config[C]) *Pool[C] {
 	p := &Pool[C]{config: config, open: make(map[C]*member[C])}
 	p.life, p.cancel = context.WithCancel(context.Background()) //nolint:gosec // Close calls it
+	p.throttled = time.AfterFunc(throttleFor, p.settle)
+	p.throttled.Stop()
 	return p
 }
 
@@ -193,6 +198,11 @@ func (p *Pool[C]) Close() {
 	p.cancel()
 	p.evictSuperseded()
 	p.fail(ErrClosed, func(*waiter[C]) bool { return true })
+}
+
+func (p *Pool[C]) settle() {
+	p.mu.Lock()
+	p.settleAndUnlock()
 }
 
 // The methods below need p.mu.
