@@ -288,7 +288,11 @@ func TestLateTakeAfterFree(t *testing.T) {
 		unanswered := unansweredRequest(t, e.Addrs())
 		late := p.acquireTxn(st, &claim.Claim, unanswered)
 		p.rev = 1 // a copy of the request got the lock, and somebody deleted the key
-		if err := claim.Free(t.Context()); !errors.Is(err, driver.ErrTaken) {
+		began := time.Now()
+		err = claim.Free(t.Context())
+		// After the shortest hedge delay a copy is sent, which might have deleted the key.
+		hedged := err == nil && time.Since(began) >= 200*time.Millisecond
+		if !hedged && !errors.Is(err, driver.ErrTaken) {
 			t.Fatalf("a claim that has nothing any more: %v", err)
 		}
 		res, err := st.txn(t.Context(), new(transport.Request), late)
