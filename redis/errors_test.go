@@ -114,6 +114,7 @@ func TestStates(t *testing.T) {
 			must(t, err)
 
 			c.enter(t, s, admin)
+			st.contended.bucket("during").Store(0) // which "before" may share: the first must be a SET
 			for _, says := range []string{cmp.Or(c.set, c.says), c.says} {
 				during := st.claim("during")
 				if err := during.Take(ctx); !errors.Is(err, driver.ErrUnavailable) || !strings.Contains(err.Error(), says) {
