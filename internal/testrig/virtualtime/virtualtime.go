@@ -17,6 +17,8 @@ var (
 	mu         sync.Mutex
 	bubbles    atomic.Int64 // that are running; changed under mu
 	processors int          // before the first of them
+
+	bootClock atomic.Pointer[func() time.Duration] // see SetBootClock
 )
 
 // start is the reading of the monotonic clock when a bubble begins. It lies just after a point of the
@@ -29,11 +31,21 @@ func init() {
 	clock.Era += start - clock.At(time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC))
 	machine := clock.Boot
 	clock.Boot = func() time.Duration {
+		if read := bootClock.Load(); read != nil {
+			return (*read)()
+		}
 		if bubbles.Load() > 0 && inBubble() {
 			return clock.Mono()
 		}
 		return machine()
 	}
+}
+
+// SetBootClock replaces the boot clock until the end of the test. Unlike an assignment to clock.Boot,
+// it is safe while goroutines of an earlier test read the clock.
+func SetBootClock(t *testing.T, read func() time.Duration) {
+	before := bootClock.Swap(&read)
+	t.Cleanup(func() { bootClock.Store(before) })
 }
 
 // inBubble relies on the bubble's clock having no monotonic reading.
