@@ -5,7 +5,7 @@ go 1.26.0
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
 	github.com/go-logr/logr v1.4.2
-	github.com/interlock-go/lock v0.0.0-20270108153334-03cf956c6be5
+	github.com/interlock-go/lock v0.0.0-20270108162013-4c69327a7323
 	k8s.io/api v0.33.0
 	k8s.io/apimachinery v0.33.0
 	// Since 0.33, requests log through their context, which lets the store keep them quiet.

@@ -4,7 +4,7 @@ go 1.26.0
 
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
-	github.com/interlock-go/lock v0.0.0-20270108153334-03cf956c6be5
+	github.com/interlock-go/lock v0.0.0-20270108162013-4c69327a7323
 	// 1.48 fixes GHSA-g3pw-h497-xqr9 in the SDK, which requires the same version of the others.
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0

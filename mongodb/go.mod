@@ -4,7 +4,7 @@ go 1.26.0
 
 // These are the oldest supported versions: see "Modules and dependencies" in CONTRIBUTING.md.
 require (
-	github.com/interlock-go/lock v0.0.0-20270108153334-03cf956c6be5
+	github.com/interlock-go/lock v0.0.0-20270108162013-4c69327a7323
 	// 2.9.1 fixes CVE-2026-88031. Before 2.10.1, the error for a malformed URL can show a secret.
 	go.mongodb.org/mongo-driver/v2 v2.10.1
 )

@@ -6,7 +6,7 @@ go 1.26.0
 require (
 	// 1.10.2 fixes GHSA-9qjq-77h9-895w and GHSA-4v5x-9mc8-gr98.
 	github.com/go-sql-driver/mysql v1.10.2
-	github.com/interlock-go/lock v0.0.0-20270108153334-03cf956c6be5
+	github.com/interlock-go/lock v0.0.0-20270108162013-4c69327a7323
 )
 
 require (

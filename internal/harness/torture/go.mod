@@ -5,7 +5,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/interlock-go/lock v0.0.0-20270108153334-03cf956c6be5
+	github.com/interlock-go/lock v0.0.0-20270108162013-4c69327a7323
 	github.com/redis/go-redis/v9 v9.23.0
 )
 
