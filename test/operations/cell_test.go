@@ -183,15 +183,17 @@ func (c *Cell) checkRecovery() {
 	if err == nil && c.action.Unwatched {
 		err = c.takeNewLocks(recoveryTimeout)
 	}
+	awaitLogins := func() { time.Sleep(time.Until(over.Add(late.For))) } // open connections may work before new ones do
 	if err != nil {
 		c.observe(observation{outcome: LateLocks, detail: err.Error()})
 		if !mayBeLate {
 			return
 		}
 		c.Must(c.takeNewLocks(time.Until(over.Add(late.For + recoveryTimeout))))
-		time.Sleep(time.Until(over.Add(late.For))) // open connections may work before new ones do
+		awaitLogins()
 		c.Must(c.runOnce())
 	}
+	awaitLogins() // checkFeatures opens a Locker
 	c.checkFeatures(func() {
 		if !c.action.Unwatched {
 			c.awaitRenewalsSince(over)
