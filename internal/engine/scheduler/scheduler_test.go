@@ -17,13 +17,11 @@ import (
 func suspend(t *testing.T) func(time.Duration) {
 	var mu sync.Mutex
 	var jumped time.Duration
-	real := clock.Boot
-	clock.Boot = func() time.Duration {
+	virtualtime.SetBootClock(t, func() time.Duration {
 		mu.Lock()
 		defer mu.Unlock()
 		return clock.Mono() + jumped
-	}
-	t.Cleanup(func() { clock.Boot = real })
+	})
 	return func(d time.Duration) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -119,10 +117,8 @@ func TestSuspendBeforeSet(t *testing.T) {
 // A short-lived entry that is gone does not keep the goroutine awake.
 func TestSleepsWhenOnlyLongOnesAreLeft(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		suspend(t)
 		var reads atomic.Int64
-		inner := clock.Boot
-		clock.Boot = func() time.Duration { reads.Add(1); return inner() }
+		virtualtime.SetBootClock(t, func() time.Duration { reads.Add(1); return clock.Mono() })
 		a := scheduler.New(call)
 		defer a.Close()
 		var long, short scheduler.Entry[func()]
