@@ -168,21 +168,13 @@ func (c *Client) checkMember(ctx context.Context, f *findings, m *pb.Member, sta
 	if status.Leader == 0 {
 		f.grave(name+" has no leader", "without one no lock can be acquired or renewed", "check that a majority of the members is up and connected")
 	}
-	if quota := quotaOf(status); quota == 0 {
+	if quota := status.DbSizeQuota; quota == 0 {
 		*f = append(*f, checkup.Unchecked("the free space of "+name, "etcd "+status.Version+" does not report its quota",
 			fmt.Sprintf("compare its %d MB with --quota-backend-bytes", status.DbSize>>20)))
 	} else if quota > 0 && status.DbSize > quota/10*8 {
 		f.grave(fmt.Sprintf("%s: database uses %d MB of its %d MB quota", name, status.DbSize>>20, quota>>20), "at the quota no lock can be acquired; compaction frees space, but discards the history of all programs' keys",
 			"etcdctl compact $(etcdctl endpoint status -w json | jq '.[0].Status.header.revision'), then etcdctl defrag on each member while it is a follower (etcdctl move-leader)")
 	}
-}
-
-// quotaOf returns 0 if the server or the client is too old to know the quota.
-func quotaOf(status *clientv3.StatusResponse) int64 {
-	if s, ok := any((*pb.StatusResponse)(status)).(interface{ GetDbSizeQuota() int64 }); ok {
-		return s.GetDbSizeQuota()
-	}
-	return 0
 }
 
 // checkAlarms also measures a write: the request for the alarms goes through the raft log.

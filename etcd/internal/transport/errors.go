@@ -68,10 +68,10 @@ func cannotRead(prefix string, err error) error {
 }
 
 // cannotServe reports whether a member answered that it is a learner, is stopping or has no
-// leader. For the first, the client's name for the error and its code vary with the version.
+// leader. The code of the first varies with the server's version.
 func cannotServe(err error) bool {
 	return errors.Is(err, rpctypes.ErrStopped) || errors.Is(err, rpctypes.ErrNoLeader) ||
-		err != nil && strings.HasSuffix(err.Error(), "etcdserver: rpc not supported for learner")
+		err != nil && strings.HasSuffix(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
 }
 
 // IsPermanent reports whether an error lasts until somebody changes a setting.

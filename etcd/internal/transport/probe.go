@@ -9,7 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/interlock-go/lock/driver"
@@ -22,11 +21,6 @@ var errGRPCProxy = fmt.Errorf("%w: the endpoint answers like an etcd grpc-proxy,
 
 var errNoRaftTerm = fmt.Errorf("%w: the server reports no raft term, so renewals cannot be confirmed; use etcd itself, not an emulation such as kine", driver.ErrUnsupported)
 
-// memberLister is a client from 3.6 on. In 3.5, MemberList has no option to do without a quorum.
-type memberLister interface {
-	MemberList(ctx context.Context, opts ...clientv3.OpOption) (*clientv3.MemberListResponse, error)
-}
-
 // listMembers needs no quorum. It returns errGRPCProxy if a proxy made up the list.
 func (c *Client) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
 	list, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (list *clientv3.MemberListResponse, err error) {
@@ -35,14 +29,7 @@ func (c *Client) listMembers(ctx context.Context) (*clientv3.MemberListResponse,
 				err = c.guard.checkHeader(list.Header)
 			}
 		}()
-		if lister, ok := any(c.client).(memberLister); ok {
-			return lister.MemberList(ctx, clientv3.WithSerializable())
-		}
-		if c.client.ActiveConnection() == nil { // as with an embedded server
-			return c.client.MemberList(ctx)
-		}
-		res, err := clientv3.RetryClusterClient(c.client).MemberList(ctx, &pb.MemberListRequest{}, grpc.WaitForReady(true))
-		return (*clientv3.MemberListResponse)(res), clientv3.ContextError(ctx, err)
+		return c.client.MemberList(ctx, clientv3.WithSerializable())
 	})
 	if err == nil && list.Header == nil {
 		return nil, errGRPCProxy
