@@ -134,10 +134,10 @@ func (o *Options) check() error {
 // Sentinels for the replicas, so it does not notice a failover that has begun before New.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
-// client, for a client that spreads keys over independent servers (a Ring) and for bad
-// Options; [lock.ErrUnsupported] for a server that may evict locks, a hook that rewrites keys, and
-// a member of a Cluster behind a plain Client; [lock.ErrRefused] for a user who lacks a right; and
-// [lock.ErrUnavailable] if the server does not answer.
+// client, for a client that spreads keys over independent servers (a Ring or a MultiDBClient)
+// and for bad Options; [lock.ErrUnsupported] for a server that may evict locks, a hook that rewrites
+// keys, and a member of a Cluster behind a plain Client; [lock.ErrRefused] for a user who lacks a
+// right; and [lock.ErrUnavailable] if the server does not answer.
 func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
 	s, err := NewBackend(ctx, client, o)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 // FailoverAddr is the Addr in the options of a Client that asks Sentinels.
 const FailoverAddr = "FailoverClient"
 
-// Unwrap returns the *Client, *ClusterClient or *Ring that client is or embeds, or nil if it
-// finds none.
+// Unwrap returns the *Client, *ClusterClient, *Ring or *MultiDBClient that client is or embeds, or
+// nil if it finds none.
 func Unwrap(client goredis.Scripter) goredis.UniversalClient {
 	return unwrap(reflect.ValueOf(client), 32)
 }
@@ -33,6 +33,8 @@ func unwrap(v reflect.Value, depth int) goredis.UniversalClient {
 			return (*goredis.ClusterClient)(p)
 		case reflect.TypeFor[*goredis.Ring]():
 			return (*goredis.Ring)(p)
+		case reflect.TypeFor[*goredis.MultiDBClient]():
+			return (*goredis.MultiDBClient)(p)
 		case reflect.TypeFor[*goredis.AutoPipeliner]():
 			return unwrap(v.FieldByName("pipeliner"), depth-1)
 		}
