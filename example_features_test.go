@@ -26,8 +26,8 @@ func ExampleHandle_Context() {
 		log.Fatal(err)
 	}
 	<-h.Context().Done()
-	var lost *lock.LostError
-	fmt.Println(errors.As(context.Cause(h.Context()), &lost), lost.Cause == lock.CauseMaxHold)
+	lost, ok := errors.AsType[*lock.LostError](context.Cause(h.Context()))
+	fmt.Println(ok, lost.Cause == lock.CauseMaxHold)
 	fmt.Println(errors.Is(h.Release(ctx), lock.ErrLost))
 	// Output:
 	// true true

@@ -55,7 +55,7 @@ func (r record) encode() ([]byte, error) {
 // decode reads a slot's text.
 func decode(slot []byte) (r record, ok bool) {
 	text := strings.TrimRight(string(slot), " \n")
-	body, sum, ok := cutLast(text, " crc32c=")
+	body, sum, ok := strings.CutLast(text, " crc32c=")
 	if !ok || sum != fmt.Sprintf("%08x", crc32.Checksum([]byte(body), castagnoli)) {
 		return record{}, false
 	}
@@ -75,14 +75,6 @@ func decode(slot []byte) (r record, ok bool) {
 		return record{}, false
 	}
 	return r, true
-}
-
-func cutLast(s, sep string) (before, after string, ok bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
-		return s, "", false
-	}
-	return s[:i], s[i+len(sep):], true
 }
 
 func cutQuoted(s, label string) (value, rest string, ok bool) {

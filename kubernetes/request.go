@@ -73,7 +73,7 @@ func (c *conn) sendOnce(ctx context.Context, r *rest.Request, into runtime.Objec
 		header http.Header
 	}
 	got, err := await.Call(ctx, func() (response, error) {
-		return httpconn.Do(ctx, c.monitor, func(ctx context.Context) (response, error) {
+		return c.monitor.Do(ctx, func(ctx context.Context) (response, error) {
 			var header http.Header
 			result := r.Do(context.WithValue(withoutLogs(ctx), headerKey{}, &header))
 			return response{result, header}, result.Error()

@@ -109,8 +109,7 @@ func describe(e *lock.Entry, err error) string {
 // sees lets d pass, and compares what was yielded since the last call.
 func (f *follower) sees(d time.Duration, want ...string) {
 	f.t.Helper()
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !slices.Equal(f.seen, want) {

@@ -70,14 +70,14 @@ func (c *collection) command(name string, fields bson.M) bson.D {
 
 // run leaves out the session of ctx, whose transaction belongs to the caller.
 func (c *collection) run(ctx context.Context, command bson.D) (bson.Raw, error) {
-	return withGrace(ctx, c, func(ctx context.Context) (bson.Raw, error) {
+	return c.withGrace(ctx, func(ctx context.Context) (bson.Raw, error) {
 		return c.db.RunCommand(mongo.NewSessionContext(ctx, nil), command).Raw()
 	})
 }
 
 // query is run for a command that returns a cursor.
 func (c *collection) query(ctx context.Context, command bson.D) ([]bson.Raw, error) {
-	return withGrace(ctx, c, func(ctx context.Context) (all []bson.Raw, err error) {
+	return c.withGrace(ctx, func(ctx context.Context) (all []bson.Raw, err error) {
 		ctx = mongo.NewSessionContext(ctx, nil)
 		cursor, err := c.db.RunCommandCursor(ctx, command)
 		if err == nil {

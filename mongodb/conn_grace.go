@@ -17,7 +17,7 @@ const (
 // withGrace returns when ctx ends, but lets the command go on while the server answers no other.
 // The driver would close its connection, and the server may accept no new one. If it does accept
 // them, checkSilence ends the wait. The user's own client gets no grace, since it lacks that check.
-func withGrace[T any](ctx context.Context, c *collection, command func(context.Context) (T, error)) (T, error) {
+func (c *collection) withGrace[T any](ctx context.Context, command func(context.Context) (T, error)) (T, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok || c.dialer == nil || !c.opened {
 		return command(ctx)

@@ -66,7 +66,7 @@ func (s *store) Resume(ctx context.Context, c *driver.Claim) {
 	}
 	c.Op, c.Data = driver.Renew, nil
 	h, id, sent := s.stateOf(c), c.ID, driver.Now()
-	entries, errs := gather(ctx, s, func(ctx context.Context, n *node) (foundEntry, error) {
+	entries, errs := s.gather(ctx, func(ctx context.Context, n *node) (foundEntry, error) {
 		answers, _, err := n.exec(ctx, noGrants, []operation{{opFind, &h.keys, &id, new(int64)}})
 		if err != nil {
 			return foundEntry{}, err

@@ -117,7 +117,7 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 }
 
 // gather is askAll for calls with a result, which is the zero value where they fail.
-func gather[T any](ctx context.Context, s *store, ask func(context.Context, *node) (T, error)) ([]T, []error) {
+func (s *store) gather[T any](ctx context.Context, ask func(context.Context, *node) (T, error)) ([]T, []error) {
 	written := make([]T, len(s.nodes))
 	results := make([]T, len(s.nodes))
 	errs := s.askAll(ctx, func(ctx context.Context, n *node) (err error) {

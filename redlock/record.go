@@ -79,7 +79,7 @@ type recordReplica struct {
 // for a removal.
 func (s *store) readReplicas(ctx context.Context, name string, removal bool) *recordReplicas {
 	r := &recordReplicas{s: s, keys: s.keyspace.Keys(name)}
-	replicas, errs := gather(ctx, s, func(ctx context.Context, n *node) (c recordReplica, err error) {
+	replicas, errs := s.gather(ctx, func(ctx context.Context, n *node) (c recordReplica, err error) {
 		read, mark := r.keys.ReadRecord(), redisconn.Command("get", n.mark)
 		redisconn.Send(ctx, n.client, &read, &mark)
 		c.Record, err = redisconn.ParseRecord(&read)

@@ -53,7 +53,7 @@ func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 
 // checkLifecycle finds rules that delete records, and old versions that no rule deletes.
 func (b *bucket) checkLifecycle(ctx context.Context, expiration string) (all []checkup.Finding) {
-	versioning, err := send(ctx, b, func(ctx context.Context) (*awss3.GetBucketVersioningOutput, error) {
+	versioning, err := b.send(ctx, func(ctx context.Context) (*awss3.GetBucketVersioningOutput, error) {
 		return b.client.GetBucketVersioning(ctx, &awss3.GetBucketVersioningInput{Bucket: &b.name})
 	})
 	var rules []types.LifecycleRule
@@ -117,7 +117,7 @@ func expirationFindings(header string) []checkup.Finding {
 }
 
 func (b *bucket) lifecycleRules(ctx context.Context) ([]types.LifecycleRule, error) {
-	out, err := send(ctx, b, func(ctx context.Context) (*awss3.GetBucketLifecycleConfigurationOutput, error) {
+	out, err := b.send(ctx, func(ctx context.Context) (*awss3.GetBucketLifecycleConfigurationOutput, error) {
 		return b.client.GetBucketLifecycleConfiguration(ctx, &awss3.GetBucketLifecycleConfigurationInput{Bucket: &b.name})
 	})
 	if hasCode(err, "NoSuchLifecycleConfiguration") {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/base/rtt"
-	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -54,7 +53,7 @@ func (b *bucket) putHedged(ctx context.Context, c *lease.Change) (lease.Receipt,
 	}()
 	write := func() {
 		sent := time.Now()
-		receipt, err := httpconn.Do(ctx, b.monitor, func(ctx context.Context) (lease.Receipt, error) { return b.putOnce(ctx, c) })
+		receipt, err := b.monitor.Do(ctx, func(ctx context.Context) (lease.Receipt, error) { return b.putOnce(ctx, c) })
 		inDoubt := err == nil && receipt.Version == "" && copies.Load() > 0 && waiting.Err() == nil
 		results <- result{receipt, err, time.Since(sent), inDoubt && b.hasLost(ctx, c)}
 	}
@@ -96,7 +95,7 @@ func (b *bucket) putHedged(ctx context.Context, c *lease.Change) (lease.Receipt,
 // hasLost reports whether the object is now another writer's. That one may have built on c. A
 // renewal has no time to start over, so it has lost only if the object proves that c was not applied.
 func (b *bucket) hasLost(ctx context.Context, c *lease.Change) bool {
-	o, err := httpconn.Do(ctx, b.monitor, func(ctx context.Context) (object, error) { return b.getOnce(ctx, c.Key) })
+	o, err := b.monitor.Do(ctx, func(ctx context.Context) (object, error) { return b.getOnce(ctx, c.Key) })
 	if err != nil || o.Version == c.Version || o.Data == c.Data {
 		return false
 	}

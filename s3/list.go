@@ -77,7 +77,7 @@ func (b *bucket) page(ctx context.Context, prefix string, cursor *string, wanted
 	if b.isDirectoryBucket() { // it lists only whole folders
 		in.Prefix = &b.folder
 	}
-	out, err := send(ctx, b, func(ctx context.Context) (*awss3.ListObjectsV2Output, error) { return b.client.ListObjectsV2(ctx, in) })
+	out, err := b.send(ctx, func(ctx context.Context) (*awss3.ListObjectsV2Output, error) { return b.client.ListObjectsV2(ctx, in) })
 	if err != nil {
 		return nil, nil, b.classifyError(err, "ListBucket")
 	}

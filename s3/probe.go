@@ -34,7 +34,7 @@ func unsupported(fault string) error {
 // checkServer reads a missing object, which Amazon allows only with the right to list. It returns
 // the endpoint, and the name that the server gives itself.
 func (b *bucket) checkServer(ctx context.Context) (identity string, err error) {
-	identity, err = sendAtOpen(ctx, b, "GetObject", func(ctx context.Context) (seen string, err error) {
+	identity, err = b.sendAtOpen(ctx, "GetObject", func(ctx context.Context) (seen string, err error) {
 		_, err = b.getOnce(ctx, b.probeKey(), intercept(func(next awss3.HTTPClient, r *http.Request) (*http.Response, error) {
 			response, err := next.Do(r)
 			if err == nil {
@@ -105,7 +105,7 @@ func (p *probe) put(ctx context.Context, version string, shouldApply bool) strin
 	c := probeChange(p.key, version)
 	var o object
 	var attempts atomic.Int64
-	o, p.err = sendAtOpen(ctx, p.bucket, "PutObject", func(ctx context.Context) (object, error) {
+	o, p.err = p.bucket.sendAtOpen(ctx, "PutObject", func(ctx context.Context) (object, error) {
 		attempts.Add(1)
 		written, err := p.bucket.putObject(ctx, c)
 		if isRejected(err) {
@@ -125,7 +125,7 @@ func (p *probe) put(ctx context.Context, version string, shouldApply bool) strin
 
 func (p *probe) get(ctx context.Context) (o object) {
 	if p.err == nil {
-		o, p.err = sendAtOpen(ctx, p.bucket, "GetObject", func(ctx context.Context) (object, error) { return p.bucket.getOnce(ctx, p.key) })
+		o, p.err = p.bucket.sendAtOpen(ctx, "GetObject", func(ctx context.Context) (object, error) { return p.bucket.getOnce(ctx, p.key) })
 	}
 	return o
 }
@@ -135,7 +135,7 @@ func (p *probe) delete(ctx context.Context, version string) (gone bool) {
 	if p.err != nil {
 		return false
 	}
-	gone, p.err = sendAtOpen(ctx, p.bucket, "DeleteObject", func(ctx context.Context) (bool, error) {
+	gone, p.err = p.bucket.sendAtOpen(ctx, "DeleteObject", func(ctx context.Context) (bool, error) {
 		err := p.bucket.deleteObject(ctx, p.key, version)
 		unknownCondition := statusOf(err) == http.StatusNotImplemented || statusOf(err) == http.StatusBadRequest && !isRetryable(err) && !isStaleToken(err)
 		if isRejected(err) || unknownCondition {
@@ -154,7 +154,7 @@ func (p *probe) cleanUp(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	_, err := sendAtOpen(ctx, p.bucket, "DeleteObject", func(ctx context.Context) (struct{}, error) {
+	_, err := p.bucket.sendAtOpen(ctx, "DeleteObject", func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, p.bucket.deleteObject(ctx, p.key, "")
 	})
 	if p.err == nil && errors.Is(err, lock.ErrRefused) && !isMissing(err) {

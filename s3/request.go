@@ -11,7 +11,6 @@ import (
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
-	"github.com/interlock-go/lock/internal/storekit/httpconn"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -34,17 +33,17 @@ const longerSecret = "use a secret key of at least 10 characters"
 
 // send makes a request, with retries. It returns when ctx ends, even if the
 // user's client or a credential process hangs.
-func send[T any](ctx context.Context, b *bucket, request func(context.Context) (T, error)) (T, error) {
-	return retry(ctx, b, lease.IsRenewal(ctx), func() (T, error) {
+func (b *bucket) send[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
+	return b.retry(ctx, lease.IsRenewal(ctx), func() (T, error) {
 		return await.Call(ctx, func() (_ T, err error) {
 			defer errclass.RecoverFIPS(&err, longerSecret)
-			return httpconn.Do(ctx, b.monitor, request)
+			return b.monitor.Do(ctx, request)
 		}, nil)
 	})
 }
 
 // retry repeats a request after the errors that Amazon documents as part of normal operation.
-func retry[T any](ctx context.Context, b *bucket, renewal bool, request func() (T, error)) (result T, err error) {
+func (b *bucket) retry[T any](ctx context.Context, renewal bool, request func() (T, error)) (result T, err error) {
 	semaphore, pause := b.requests, backoff.Exponential{Min: 25 * time.Millisecond, Max: time.Second}
 	if renewal {
 		semaphore = b.renewals
@@ -84,10 +83,10 @@ func mayRepeat(err error, attempts int, elapsed time.Duration) bool {
 
 // sendAtOpen is send for the requests of Open, which no engine repeats. It also repeats one that
 // gets no reply or an unknown error, for about 3 s, and a refused one once. Its error has a class.
-func sendAtOpen[T any](ctx context.Context, b *bucket, action string, request func(context.Context) (T, error)) (T, error) {
+func (b *bucket) sendAtOpen[T any](ctx context.Context, action string, request func(context.Context) (T, error)) (T, error) {
 	for attempt := 0; ; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, connectTimeout<<attempt)
-		result, err := send(limited, b, request)
+		result, err := b.send(limited, request)
 		cancel()
 		err = b.classifyOpenError(err, action)
 		isDown := dialer.IsDialError(err) && !b.reached.Load() // a wrong address fails at once

@@ -126,7 +126,7 @@ type object struct {
 }
 
 func (b *bucket) get(ctx context.Context, key string) (object, error) {
-	return send(ctx, b, func(ctx context.Context) (object, error) { return b.getOnce(ctx, key) })
+	return b.send(ctx, func(ctx context.Context) (object, error) { return b.getOnce(ctx, key) })
 }
 
 func (b *bucket) getOnce(ctx context.Context, key string, opts ...func(*awss3.Options)) (o object, err error) {
@@ -171,7 +171,7 @@ func (b *bucket) Write(ctx context.Context, changes []lease.Change) ([]lease.Rec
 // which the condition makes harmless.
 func (b *bucket) put(ctx context.Context, c lease.Change) (lease.Receipt, error) {
 	inDoubt := false
-	return retry(ctx, b, c.Renewal, func() (lease.Receipt, error) {
+	return b.retry(ctx, c.Renewal, func() (lease.Receipt, error) {
 		receipt, err := b.putHedged(ctx, &c)
 		inDoubt = inDoubt || receipt.InDoubt || isRetryable(err) && !isThrottled(err)
 		receipt.InDoubt = inDoubt && receipt.Version == ""
@@ -246,7 +246,7 @@ func requestBody(data string) io.ReadSeeker {
 
 // delete reports false if the object has changed. Without a version it has no condition.
 func (b *bucket) delete(ctx context.Context, key, version string) (deleted bool, err error) {
-	_, err = send(ctx, b, func(ctx context.Context) (struct{}, error) { return struct{}{}, b.deleteObject(ctx, key, version) })
+	_, err = b.send(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, b.deleteObject(ctx, key, version) })
 	if isConflict(err) {
 		return false, nil
 	}

@@ -43,7 +43,7 @@ func (s *store) raceUnlessRemembered(ctx context.Context) error {
 	c.KeepUntil = verdict.Now.Add(verdictLifetime)
 	limited, cancel = context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	_, _ = send(limited, b, func(ctx context.Context) (lease.Receipt, error) { return b.putOnce(ctx, c) })
+	_, _ = b.send(limited, func(ctx context.Context) (lease.Receipt, error) { return b.putOnce(ctx, c) })
 	return nil
 }
 

@@ -243,8 +243,7 @@ func TestBuy_LockNeverComes_TimesOutAndKeepsNothing(t *testing.T) {
 		if waited := time.Since(began); waited != timeout {
 			t.Errorf("Buy waited for %v, want %v", waited, timeout)
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if len(c.waiting) > 0 {
 			t.Errorf("the Counter keeps %v", c.waiting)
 		}

@@ -104,8 +104,8 @@ func demo(ctx context.Context, out io.Writer) error {
 		}
 	}}
 	err := workers[0].drain(ctx, q)
-	var lost *lock.LostError
-	if !errors.As(err, &lost) {
+	lost, ok := errors.AsType[*lock.LostError](err)
+	if !ok {
 		return fmt.Errorf("worker a did not notice: %w", err)
 	}
 	fmt.Fprintln(out, "a: stopped:", lost.Cause)

@@ -49,8 +49,7 @@ func TestRenewalConfirmsAnEarlierRequest(t *testing.T) {
 		}
 		requests := 0
 		for range 20 {
-			time.Sleep(ttl / 6)
-			synctest.Wait()
+			synctest.Sleep(ttl / 6)
 			var until time.Duration
 			requests, until = proven()
 			if left := time.Until(h.Deadline()); left > until {

@@ -193,8 +193,7 @@ func (w *World) stop() {
 			l.each((*conn).cut)
 		}
 	}
-	time.Sleep(3 * time.Second) // go-redis looks once a second whether its client is closed
-	synctest.Wait()
+	synctest.Sleep(3 * time.Second) // go-redis looks once a second whether its client is closed
 }
 
 func (w *World) broken() *Failure {

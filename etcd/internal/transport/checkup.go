@@ -181,7 +181,7 @@ func (c *Client) checkMember(ctx context.Context, f *findings, m *pb.Member, sta
 func (c *Client) checkAlarms(ctx context.Context, f *findings) error {
 	var alarms *clientv3.AlarmResponse
 	trip, err := checkup.Trip(func() (err error) {
-		alarms, err = hedge(ctx, c, new(Request), c.client.AlarmList)
+		alarms, err = c.hedge(ctx, new(Request), c.client.AlarmList)
 		return err
 	})
 	if f.denied(err, "alarms and write latency", "alarm list") {

@@ -138,7 +138,7 @@ type Txn struct {
 // Commit carries out a transaction in the pinned cluster, and records the raft term of the answer.
 // It may send several copies of the transaction, and counts them in req.
 func (c *Client) Commit(ctx context.Context, req *Request, t Txn) (*clientv3.TxnResponse, error) {
-	res, err := hedge(ctx, c, req, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+	res, err := c.hedge(ctx, req, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 		return c.commitOnce(clientv3.WithRequireLeader(ctx), t) // a member without a leader then fails at once
 	})
 	if err != nil {
@@ -156,7 +156,7 @@ func (c *Client) checkRead(ctx context.Context) error {
 
 // Get is the etcd client's Get, but does not wait for a frozen member.
 func (c *Client) Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	return hedge(ctx, c, new(Request), func(ctx context.Context) (*clientv3.GetResponse, error) {
+	return c.hedge(ctx, new(Request), func(ctx context.Context) (*clientv3.GetResponse, error) {
 		if c.guard == nil {
 			return c.client.Get(ctx, key, opts...)
 		}

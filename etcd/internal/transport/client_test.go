@@ -118,7 +118,7 @@ func TestRequestSurvivesReconnect(t *testing.T) {
 	t.Parallel()
 	c := dial(t, serve(t, &member{marker: "ours"}))
 	var sent atomic.Int32
-	_, err := hedge(t.Context(), c, &Request{minDelay: time.Hour}, func(context.Context) (bool, error) {
+	_, err := c.hedge(t.Context(), &Request{minDelay: time.Hour}, func(context.Context) (bool, error) {
 		if sent.Add(1) > 2 {
 			return true, nil
 		}

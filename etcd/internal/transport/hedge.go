@@ -43,7 +43,7 @@ func (r *Request) Unread() bool { return r.unread.Load() > 0 }
 // server keeps its connection open but does not answer. The client sends each copy to the
 // next server. The first answer counts. The other copies are not cancelled, so that their
 // answers show that they can no longer be carried out.
-func hedge[T any](ctx context.Context, c *Client, req *Request, send func(context.Context) (T, error)) (T, error) {
+func (c *Client) hedge[T any](ctx context.Context, req *Request, send func(context.Context) (T, error)) (T, error) {
 	if ctx.Err() != nil {
 		var none T
 		return none, ctx.Err()
@@ -66,7 +66,7 @@ func hedge[T any](ctx context.Context, c *Client, req *Request, send func(contex
 			defer cancel()
 			defer context.AfterFunc(c.life, cancel)()
 			began := driver.Now()
-			res, err := skipForeign(ctx, c.guard, send)
+			res, err := c.guard.skipForeign(ctx, send)
 			if err == nil {
 				if !req.probe {
 					c.latency.observe(driver.Now().Sub(began))

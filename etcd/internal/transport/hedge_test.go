@@ -24,7 +24,7 @@ func hedgeAtOnce(t *testing.T, n int, delay func(number int64) time.Duration) in
 	var callers sync.WaitGroup
 	for range n {
 		callers.Go(func() {
-			if _, err := hedge(life, c, new(Request), func(ctx context.Context) (bool, error) {
+			if _, err := c.hedge(life, new(Request), func(ctx context.Context) (bool, error) {
 				return backoff.Sleep(ctx, delay(sent.Add(1))), ctx.Err()
 			}); err != nil {
 				t.Error(err)
@@ -72,7 +72,7 @@ func TestRequest_FirstCopyEndsAfterTheCall(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				c, req := &Client{life: t.Context(), hedging: make(chan struct{}, maxHedged)}, new(Request)
-				_, err := hedge(t.Context(), c, req, func(context.Context) (bool, error) {
+				_, err := c.hedge(t.Context(), req, func(context.Context) (bool, error) {
 					if req.Copies() > 1 {
 						return true, nil
 					}

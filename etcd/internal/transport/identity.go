@@ -81,7 +81,7 @@ func (c *Client) EnsureMarker(ctx context.Context) error {
 	if isMarked(pinned) || c.connector != nil && c.connector.readOnly {
 		return nil
 	}
-	id, err := hedge(ctx, c, new(Request), func(ctx context.Context) (string, error) {
+	id, err := c.hedge(ctx, new(Request), func(ctx context.Context) (string, error) {
 		id, err := createMarker(ctx, c.client, c.prefix)
 		if err == nil && withoutMarker(id) != pinned {
 			err = clusterpin.ErrForeign

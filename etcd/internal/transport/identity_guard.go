@@ -66,7 +66,7 @@ func (c *Client) sampleServers(ctx context.Context) (string, error) {
 	g, seen := c.guard, make(map[server]string)
 	var first time.Time
 	for reads := 1; ; reads++ {
-		res, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
+		res, err := c.hedge(ctx, &Request{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
 			return c.client.Get(ctx, markerKey(g.prefix))
 		})
 		if err != nil {
@@ -99,7 +99,7 @@ var errRepinned = errors.New("the cluster's marker key has changed")
 
 // skipForeign sends a request again while its answer may be that of another cluster. An error
 // does not say whose it is.
-func skipForeign[T any](ctx context.Context, g *guard, send func(context.Context) (T, error)) (T, error) {
+func (g *guard) skipForeign[T any](ctx context.Context, send func(context.Context) (T, error)) (T, error) {
 	for attempt := 1; ; attempt++ {
 		res, err := send(ctx)
 		if err == nil || g == nil {

@@ -76,7 +76,7 @@ func (c *Client) KeepAlive(ctx context.Context, id clientv3.LeaseID, ttl time.Du
 	var last atomic.Pointer[keepAliveStream]
 	// Wait longer than usual before the second copy: it opens a new stream, which is
 	// costly.
-	ka, err := hedge(ctx, c, &Request{minDelay: min(ttl/8, time.Second)}, func(ctx context.Context) (*KeepAlive, error) {
+	ka, err := c.hedge(ctx, &Request{minDelay: min(ttl/8, time.Second)}, func(ctx context.Context) (*KeepAlive, error) {
 		if c.leaseClient == nil {
 			return c.keepAliveOnce(ctx, id)
 		}

@@ -17,7 +17,7 @@ import (
 // TTL. A late copy can grant the lease again after it has ended. See also [Client.InDoubt].
 func (c *Client) Grant(ctx context.Context, req *Request, ttl time.Duration) (*pb.LeaseGrantResponse, error) {
 	id := mathrand.Int64N(1<<62) + 1
-	res, err := hedge(ctx, c, req, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
+	res, err := c.hedge(ctx, req, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
 		id := id
 		if c.guard.servers() > 1 { // if two clusters had the lease, the wrong one could answer its keep-alives
 			id = mathrand.Int64N(1<<62) + 1
@@ -85,14 +85,14 @@ func (c *Client) Revoke(ctx context.Context, id clientv3.LeaseID) {
 	c.Pin.RemoveLease(int64(id))
 	ctx, cancel := context.WithTimeout(ctx, max(2*time.Second, 3*c.latency.expected()))
 	defer cancel()
-	_, _ = hedge(ctx, c, new(Request), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
+	_, _ = c.hedge(ctx, new(Request), func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
 		return c.client.Revoke(ctx, id)
 	})
 }
 
 // TimeToLive asks how long a lease has left. GrantedTTL is 0 if the servers do not know the lease.
 func (c *Client) TimeToLive(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseTimeToLiveResponse, error) {
-	return hedge(ctx, c, new(Request), func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+	return c.hedge(ctx, new(Request), func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
 		res, err := c.client.TimeToLive(ctx, id)
 		for asked := 1; err == nil && res.GrantedTTL == 0 && asked < c.guard.servers(); asked++ { // another cluster does not know it
 			res, err = c.client.TimeToLive(ctx, id)

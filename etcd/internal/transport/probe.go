@@ -23,7 +23,7 @@ var errNoRaftTerm = fmt.Errorf("%w: the server reports no raft term, so renewals
 
 // listMembers needs no quorum. It returns errGRPCProxy if a proxy made up the list.
 func (c *Client) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
-	list, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (list *clientv3.MemberListResponse, err error) {
+	list, err := c.hedge(ctx, &Request{probe: true}, func(ctx context.Context) (list *clientv3.MemberListResponse, err error) {
 		defer func() {
 			if err == nil && list.Header != nil {
 				err = c.guard.checkHeader(list.Header)
@@ -81,7 +81,7 @@ func (c *Client) ping(ctx context.Context) error {
 	if conn == nil || conn.GetState() == connectivity.Ready {
 		return nil
 	}
-	_, err := hedge(ctx, c, &Request{probe: true}, func(ctx context.Context) (*pb.RangeResponse, error) {
+	_, err := c.hedge(ctx, &Request{probe: true}, func(ctx context.Context) (*pb.RangeResponse, error) {
 		res, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(c.prefix), Serializable: true})
 		return res, clientv3.ContextError(ctx, err)
 	})

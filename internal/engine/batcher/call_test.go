@@ -69,8 +69,7 @@ func TestSend_SharedCall_SentIsItsBeginning(t *testing.T) {
 		b, _ := grantsAfter(time.Second).start(t, driver.Traits{Batch: 8})
 		began, requests := driver.Now(), []*batcher.Request{request(driver.Renew, "a"), request(driver.Renew, "b")}
 		b.Send(requests...)
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		for _, r := range requests {
 			if late := r.Claim.Sent.Mono() - began.Mono(); late != 0 {
 				t.Errorf("Sent of %s is %v after the request", r.Claim.Name, late)
@@ -145,8 +144,7 @@ func TestDo_CallerLeavesTheQueue_ClaimIsNeverSent(t *testing.T) {
 		r := request(driver.Take, "n")
 		err := b.Do(t.Context(), quit, r)
 		b.Send(request(driver.Take, "later"))
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		if err == nil || len(orphans) != 1 || !r.Claim.Sent.IsZero() {
 			t.Errorf("Do: %v, with %d orphans and the claim %+v", err, len(orphans), r.Claim)
 		}
@@ -196,8 +194,7 @@ func TestSend_Backlog_ReleaseGoesBeforeAcquisition(t *testing.T) {
 		b, _ := grantsAfter(time.Second).start(t, driver.Traits{})
 		take, free := request(driver.Take, "n"), request(driver.Free, "n")
 		b.Send(take, free)
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		if d := take.Claim.Sent.Mono() - free.Claim.Sent.Mono(); d != time.Second {
 			t.Errorf("the Take was sent %v after the Free, want 1s", d)
 		}

@@ -70,7 +70,7 @@ func (m *Monitor) Doubt(err error) error { return errclass.Doubt(m.dialer, err) 
 
 // Do calls request, which sends one HTTP request with the context that it gets, and reads the whole
 // reply. Do may return long after ctx has ended, so call it on a goroutine of its own.
-func Do[T any](ctx context.Context, m *Monitor, request func(context.Context) (T, error)) (T, error) {
+func (m *Monitor) Do[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
 	c := &call{monitor: m, caller: ctx, servedBefore: m.served.Load(), sent: time.Now()}
 	detached, cancel := outlive.During(ctx, c.awaitLateReply)
 	defer cancel()

@@ -38,7 +38,7 @@ func (c *client) send(timeout time.Duration, reused bool, status int) {
 	defer c.running.Add(-1)
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	Do(ctx, c.Monitor, func(ctx context.Context) (int, error) {
+	c.Do(ctx, func(ctx context.Context) (int, error) {
 		httptrace.ContextClientTrace(ctx).GotConn(httptrace.GotConnInfo{Reused: reused})
 		if status == 0 {
 			<-ctx.Done()

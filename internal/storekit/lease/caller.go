@@ -21,11 +21,11 @@ const (
 )
 
 // request makes one call of the backend for a batch that has u.
-func request[T any](ctx context.Context, s *Store, u *update, call func(context.Context) (T, error)) (result T, err error) {
+func (s *Store) request[T any](ctx context.Context, u *update, call func(context.Context) (T, error)) (result T, err error) {
 	if !u.hasUserContext {
 		return call(ctx)
 	}
-	shield(ctx, s, func(ctx context.Context) iter.Seq2[T, error] {
+	s.shield(ctx, func(ctx context.Context) iter.Seq2[T, error] {
 		return func(yield func(T, error) bool) { yield(call(ctx)) }
 	})(func(value T, failure error) bool {
 		result, err = value, failure
@@ -36,7 +36,7 @@ func request[T any](ctx context.Context, s *Store, u *update, call func(context.
 
 // shield yields the results of call until ctx ends. Only maxCallers calls wait for their first
 // result, so that renewals do not queue behind many, and those of callers who have left do not pile up.
-func shield[T any](ctx context.Context, s *Store, call func(context.Context) iter.Seq2[T, error]) iter.Seq2[T, error] {
+func (s *Store) shield[T any](ctx context.Context, call func(context.Context) iter.Seq2[T, error]) iter.Seq2[T, error] {
 	type result struct {
 		value T
 		err   error

@@ -34,7 +34,7 @@ func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 		list := func(ctx context.Context) iter.Seq2[Snapshot, error] {
 			return lister.List(ctx, s.config.StoredPrefix(keyPrefix))
 		}
-		for snapshot, err := range shield(ctx, s, list) {
+		for snapshot, err := range s.shield(ctx, list) {
 			if err != nil {
 				yield(driver.Entry{}, err)
 				return

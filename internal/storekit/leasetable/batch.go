@@ -85,7 +85,7 @@ func (t *table) stillReady(ctx context.Context, updates []rowUpdate) (ready []ro
 		key     string
 		version int64
 	}
-	rows, err := query(ctx, t, func(s Scanner) (r row, err error) {
+	rows, err := t.query(ctx, func(s Scanner) (r row, err error) {
 		err = s.Scan(&r.key, &r.version)
 		return r, err
 	}, statement, arguments(keysOf(updates))...)

@@ -42,7 +42,7 @@ func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	}
 	all = append(all, t.checkRisks(ctx)...)
 	if t.hasWebRoles {
-		revokes, err := query(ctx, t, scanOne[string], webroles.OpenTables)
+		revokes, err := t.query(ctx, scanOne[string], webroles.OpenTables)
 		if err != nil {
 			return all, err
 		}
@@ -50,7 +50,7 @@ func (s *Store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			all = append(all, webroles.Finding(revoke))
 		}
 	}
-	neighbors, err := query(ctx, t, scanOne[int64], t.dialect.neighbors, t.name.schema, t.name.table)
+	neighbors, err := t.query(ctx, scanOne[int64], t.dialect.neighbors, t.name.schema, t.name.table)
 	if err != nil {
 		return all, err
 	}

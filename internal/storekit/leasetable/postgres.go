@@ -82,8 +82,8 @@ func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
 		updated bool
 	}
 	repeated := areRepeated(updates)
-	rows, err := withConn(ctx, t, func(conn Conn) ([]outcome, error) {
-		rows, err := queryOn(ctx, t, conn, func(row Scanner) (o outcome, err error) {
+	rows, err := t.withConn(ctx, func(conn Conn) ([]outcome, error) {
+		rows, err := t.queryOn(ctx, conn, func(row Scanner) (o outcome, err error) {
 			err = row.Scan(&o.key, &o.updated)
 			return o, err
 		}, statement, args...)

@@ -73,7 +73,7 @@ func (t *table) withoutLocked(ctx context.Context, keys []string) ([]string, err
 	if len(keys) == 0 || t.dialect != Postgres && !t.skipsLocked {
 		return keys, nil
 	}
-	return query(ctx, t, scanOne[string], "SELECT name FROM "+t.byName()+" WHERE name IN ("+list("?", len(keys))+") FOR UPDATE SKIP LOCKED", arguments(keys)...)
+	return t.query(ctx, scanOne[string], "SELECT name FROM "+t.byName()+" WHERE name IN ("+list("?", len(keys))+") FOR UPDATE SKIP LOCKED", arguments(keys)...)
 }
 
 // byName is the table for a statement that locks rows by their names. MySQL would scan a small

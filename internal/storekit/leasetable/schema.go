@@ -71,7 +71,7 @@ func (t *table) checkTable(ctx context.Context) error {
 	if err != nil || t.dialect.durability == "" {
 		return err
 	}
-	causes, err := query(ctx, t, scanOne[string], t.dialect.durability, t.name.schema, t.name.table)
+	causes, err := t.query(ctx, scanOne[string], t.dialect.durability, t.name.schema, t.name.table)
 	if len(causes) > 0 {
 		t.volatile = causes[0]
 	}

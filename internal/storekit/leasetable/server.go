@@ -15,7 +15,7 @@ func (t *table) checkServer(ctx context.Context) error {
 		schema, user, unusable, volatile string
 		hasWebRoles                      bool
 	}
-	rows, err := queryWithRetry(ctx, t, func(row Scanner) (s server, err error) {
+	rows, err := t.queryWithRetry(ctx, func(row Scanner) (s server, err error) {
 		err = row.Scan(&s.schema, &s.user, &s.unusable, &s.volatile, &s.hasWebRoles)
 		return s, err
 	}, t.dialect.server)
@@ -88,13 +88,13 @@ func (t *table) checkMySQL(ctx context.Context) (err error) {
 
 // holds evaluates a condition.
 func (t *table) holds(ctx context.Context, condition string, args ...any) (bool, error) {
-	rows, err := queryWithRetry(ctx, t, scanOne[bool], "SELECT "+condition, args...)
+	rows, err := t.queryWithRetry(ctx, scanOne[bool], "SELECT "+condition, args...)
 	return slices.Contains(rows, true), err
 }
 
 // checkWritable returns errReadOnly if conn leads to a server that must not grant locks.
 func (t *table) checkWritable(ctx context.Context, conn Conn) error {
-	rows, err := queryOn(ctx, t, conn, scanOne[bool], "SELECT "+t.readOnlyIf)
+	rows, err := t.queryOn(ctx, conn, scanOne[bool], "SELECT "+t.readOnlyIf)
 	if err == nil && slices.Contains(rows, true) {
 		return errReadOnly
 	}

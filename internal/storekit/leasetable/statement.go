@@ -21,7 +21,7 @@ const drainInterval = 5 * time.Second
 // withConn calls f with a connection, and classifies its error. If the server is read-only, it
 // calls f again with another connection. It returns when ctx ends, even if the driver does not,
 // as lib/pq does not with a silent server. So f must not write to the caller's variables.
-func withConn[T any](ctx context.Context, t *table, f func(Conn) (T, error)) (T, error) {
+func (t *table) withConn[T any](ctx context.Context, f func(Conn) (T, error)) (T, error) {
 	result, err := await.Call(ctx, func() (result T, err error) {
 		for tries, limit := 1, 0; ; tries++ {
 			m, err := t.pool.get(ctx)
@@ -66,7 +66,7 @@ func (t *table) triesForPrimary() int {
 }
 
 // queryOn returns the rows of a statement whose parameters are question marks.
-func queryOn[T any](ctx context.Context, t *table, conn Conn, scan func(Scanner) (T, error), statement string, args ...any) (rows []T, err error) {
+func (t *table) queryOn[T any](ctx context.Context, conn Conn, scan func(Scanner) (T, error), statement string, args ...any) (rows []T, err error) {
 	statement, args = t.bind(statement, args)
 	err = conn.Query(ctx, func(row Scanner) error {
 		value, err := scan(row)
@@ -76,8 +76,8 @@ func queryOn[T any](ctx context.Context, t *table, conn Conn, scan func(Scanner)
 	return rows, err
 }
 
-func query[T any](ctx context.Context, t *table, scan func(Scanner) (T, error), statement string, args ...any) ([]T, error) {
-	return withConn(ctx, t, func(conn Conn) ([]T, error) { return queryOn(ctx, t, conn, scan, statement, args...) })
+func (t *table) query[T any](ctx context.Context, scan func(Scanner) (T, error), statement string, args ...any) ([]T, error) {
+	return t.withConn(ctx, func(conn Conn) ([]T, error) { return t.queryOn(ctx, conn, scan, statement, args...) })
 }
 
 func scanOne[T any](row Scanner) (value T, err error) {
@@ -91,13 +91,13 @@ func (t *table) execOn(ctx context.Context, conn Conn, statement string, args ..
 }
 
 func (t *table) exec(ctx context.Context, statement string, args ...any) error {
-	_, err := withConn(ctx, t, func(conn Conn) (int64, error) { return t.execOn(ctx, conn, statement, args...) })
+	_, err := t.withConn(ctx, func(conn Conn) (int64, error) { return t.execOn(ctx, conn, statement, args...) })
 	return err
 }
 
-func queryWithRetry[T any](ctx context.Context, t *table, scan func(Scanner) (T, error), statement string, args ...any) (rows []T, err error) {
+func (t *table) queryWithRetry[T any](ctx context.Context, scan func(Scanner) (T, error), statement string, args ...any) (rows []T, err error) {
 	err = retryConflicts(ctx, func() (err error) {
-		rows, err = query(ctx, t, scan, statement, args...)
+		rows, err = t.query(ctx, scan, statement, args...)
 		return err
 	})
 	return rows, err

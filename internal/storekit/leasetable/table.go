@@ -77,7 +77,7 @@ func (t *table) ReadOrCreate(ctx context.Context, keys, wanted []string) ([]leas
 		return snapshots, nil
 	}
 	statement, args := t.readStatement(keys, wanted)
-	rows, err := query(ctx, t, scanSnapshot, statement, args...)
+	rows, err := t.query(ctx, scanSnapshot, statement, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (t *table) List(ctx context.Context, prefix string) iter.Seq2[lease.Snapsho
 		t.dialect.now, t.readOnlyIf, t.quoted, pageSize)
 	return func(yield func(lease.Snapshot, error) bool) {
 		for from := prefix; !t.missing; {
-			page, err := queryWithRetry(ctx, t, scanSnapshot, statement, from, prefix+"~") // all bytes of a key are between ! and ~
+			page, err := t.queryWithRetry(ctx, scanSnapshot, statement, from, prefix+"~") // all bytes of a key are between ! and ~
 			if err != nil {
 				yield(lease.Snapshot{}, err)
 				return
@@ -136,7 +136,7 @@ func (t *table) List(ctx context.Context, prefix string) iter.Seq2[lease.Snapsho
 // Sweep deletes by primary key: a DELETE over a range would lock live rows on MySQL.
 func (t *table) Sweep(ctx context.Context) (more bool, err error) {
 	unused := "keep_until < (SELECT " + t.dialect.now + " / 1000000)"
-	keys, err := queryWithRetry(ctx, t, scanOne[string],
+	keys, err := t.queryWithRetry(ctx, scanOne[string],
 		fmt.Sprintf("SELECT name FROM %s WHERE %s AND NOT %s ORDER BY keep_until LIMIT %d", t.quoted, unused, t.readOnlyIf, pageSize))
 	if err == nil {
 		more = len(keys) == pageSize

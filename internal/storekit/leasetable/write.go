@@ -173,7 +173,7 @@ func (t *table) update(ctx context.Context, updates []rowUpdate, clauses string,
 		statement = mariaDBLockTimeout + statement
 	}
 	repeated := areRepeated(updates)
-	return withConn(ctx, t, func(conn Conn) (int64, error) {
+	return t.withConn(ctx, func(conn Conn) (int64, error) {
 		n, err := t.execOn(ctx, conn, statement, args...)
 		if err != nil {
 			return 0, err

@@ -27,9 +27,9 @@ func Redirects(from string, requests []*Request) map[string][]*Request {
 		if !ok {
 			continue
 		}
-		if i := strings.LastIndexByte(addr, ':'); i >= 0 { // IPv6 comes without brackets, and the same host as ""
+		if host, port, ok := strings.CutLast(addr, ":"); ok { // IPv6 comes without brackets, and the same host as ""
 			same, _, _ := net.SplitHostPort(from)
-			addr = net.JoinHostPort(cmp.Or(strings.Trim(addr[:i], "[]"), same), addr[i+1:])
+			addr = net.JoinHostPort(cmp.Or(strings.Trim(host, "[]"), same), port)
 		}
 		if r.source != nil { // ASKING would not cover a second attempt
 			r.Args()[0], r.Args()[1] = "eval", r.source

@@ -33,9 +33,7 @@ func IsInternal(name string) bool { return len(name) > maxUserName }
 // Base returns the semaphore that an internal lock belongs to, and any other name unchanged.
 func Base(name string) string {
 	if IsInternal(name) {
-		if i := strings.LastIndex(name, separator); i >= 0 {
-			return name[:i]
-		}
+		name, _, _ = strings.CutLast(name, separator)
 	}
 	return name
 }

@@ -72,7 +72,7 @@ func (s *Session) Stat(ctx context.Context, path string) (Stat, error) {
 
 // StatAll is Stat for many nodes in one round trip. A missing node has a zero Stat.
 func (s *Session) StatAll(ctx context.Context, paths []string) ([]Stat, error) {
-	return readAll(ctx, s, paths, getStat)
+	return s.readAll(ctx, paths, getStat)
 }
 
 // Get reads a node.
@@ -82,7 +82,7 @@ func (s *Session) Get(ctx context.Context, path string) (Node, error) {
 
 // GetAll is Get for many nodes in one round trip. A missing one is a zero Node.
 func (s *Session) GetAll(ctx context.Context, paths []string) ([]Node, error) {
-	return readAll(ctx, s, paths, getNode)
+	return s.readAll(ctx, paths, getNode)
 }
 
 // GetACL returns a node's access list.
@@ -100,7 +100,7 @@ func (s *Session) Children(ctx context.Context, path string) ([]string, error) {
 
 // ChildrenAll is Children for many nodes in one round trip. A missing node has no children.
 func (s *Session) ChildrenAll(ctx context.Context, paths []string) ([][]string, error) {
-	return readAll(ctx, s, paths, getChildren)
+	return s.readAll(ctx, paths, getChildren)
 }
 
 // Create creates a node, and returns its path.

@@ -70,7 +70,7 @@ func (r request[T]) do(ctx context.Context, s *Session) (none T, _ error) {
 
 // readAll reads many nodes in one round trip. A missing node has a zero value. With an error
 // that the server has sent, it returns the values of the paths before the one that failed.
-func readAll[T any](ctx context.Context, s *Session, paths []string, read func(string) request[T]) (all []T, err error) {
+func (s *Session) readAll[T any](ctx context.Context, paths []string, read func(string) request[T]) (all []T, err error) {
 	sent := make([]*Pending[T], len(paths))
 	for i, path := range paths {
 		sent[i], err = read(path).begin(ctx, s, nil)
