@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 // alone runs f in a bubble, with package lock's clocks on the bubble's time and
 // its pauses from the seed.
 func alone(t *testing.T, seed uint64, f func(t *testing.T)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that a seed repeats its order of events
 	chance := backoff.Source
 	defer func() { backoff.Source = chance }()
 	var mu sync.Mutex

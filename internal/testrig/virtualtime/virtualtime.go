@@ -3,8 +3,6 @@
 package virtualtime
 
 import (
-	"runtime"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,10 +12,7 @@ import (
 )
 
 var (
-	mu         sync.Mutex
-	bubbles    atomic.Int64 // that are running; changed under mu
-	processors int          // before the first of them
-
+	bubbles   atomic.Int64                         // that are running
 	bootClock atomic.Pointer[func() time.Duration] // see SetBootClock
 )
 
@@ -54,21 +49,10 @@ func inBubble() bool {
 	return now == now.Round(0) //nolint:staticcheck // Equal would ignore the missing reading
 }
 
-// Test is [synctest.Test] with the boot clock in virtual time too. The process has one processor
-// meanwhile: with the race detector, Go 1.26 crashes when two run timers of one bubble at a time.
+// Test is [synctest.Test] with the boot clock in virtual time too.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
-	mu.Lock()
-	if bubbles.Add(1) == 1 {
-		processors = runtime.GOMAXPROCS(1)
-	}
-	mu.Unlock()
-	defer func() {
-		mu.Lock()
-		defer mu.Unlock()
-		if bubbles.Add(-1) == 0 {
-			runtime.GOMAXPROCS(processors)
-		}
-	}()
+	bubbles.Add(1)
+	defer bubbles.Add(-1)
 	synctest.Test(t, f)
 }

@@ -1,7 +1,6 @@
 package virtualtime
 
 import (
-	"runtime"
 	"testing"
 	"time"
 
@@ -9,15 +8,14 @@ import (
 )
 
 func TestBootClock_FollowsVirtualTime(t *testing.T) {
-	before := runtime.GOMAXPROCS(0)
 	Test(t, func(t *testing.T) {
 		began := clock.Boot()
 		time.Sleep(time.Hour)
-		if passed := clock.Boot() - began; passed != time.Hour || runtime.GOMAXPROCS(0) != 1 {
-			t.Errorf("%v passed, on %d processors", passed, runtime.GOMAXPROCS(0))
+		if passed := clock.Boot() - began; passed != time.Hour {
+			t.Errorf("%v passed", passed)
 		}
 	})
-	if inBubble() || runtime.GOMAXPROCS(0) != before {
+	if inBubble() {
 		t.Error("the bubble has outlasted its test")
 	}
 }
