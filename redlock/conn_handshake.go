@@ -17,7 +17,6 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -54,7 +53,7 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		samples[i] = seen
 		waits = append(waits, wait)
 	}
-	if s.refusalDecides(ctx, len(refused)) {
+	if len(s.nodes)-len(refused) < s.quorum { // whatever the other servers would answer
 		return refused[0]
 	}
 	if len(refused) > 0 {
@@ -89,11 +88,6 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		}
 	}
 	return nil
-}
-
-// refusalDecides reports whether a strict Open fails whatever the other servers would answer.
-func (s *store) refusalDecides(ctx context.Context, refused int) bool {
-	return contract.IsStrictOpen(ctx) && len(s.nodes)-refused < s.quorum
 }
 
 // open checks that the server can run the scripts.

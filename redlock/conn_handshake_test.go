@@ -41,6 +41,15 @@ func TestOpen_OneServerRefusesAndOneIsDown_IsUnavailable(t *testing.T) {
 	}
 }
 
+func TestOpen_MajorityRefusesAndOneIsDown_IsRefused(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{Args: []string{"--requirepass", "pw"}})
+	must(t, ss[0].Kill())
+	if _, err := lock.Open(t.Context(), urlOf(ss.addrs(), "")); !errors.Is(err, lock.ErrRefused) {
+		t.Errorf("got %v, want ErrRefused", err)
+	}
+}
+
 func TestOpen_ServerMayEvict_IsRefused(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 1, testserver.RedisOptions{Args: []string{"--maxmemory-policy", "volatile-ttl"}})

@@ -13,7 +13,6 @@ type (
 	lockerDefaultsKey struct{}
 	loggerKey         struct{}
 	readOnlyKey       struct{}
-	strictOpenKey     struct{}
 	idsOnlyKey        struct{}
 )
 
@@ -57,16 +56,6 @@ func WithReadOnly(ctx context.Context) context.Context {
 
 // IsReadOnly reports whether ctx comes from [WithReadOnly].
 func IsReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != nil }
-
-// WithStrictOpen marks the ctx of an Open whose caller retries ErrUnavailable, and so must learn of
-// a refused login as ErrRefused. Without the mark, a few stores report some refusals as an outage,
-// or only at the first lock, and programs may rely on that.
-func WithStrictOpen(ctx context.Context) context.Context {
-	return context.WithValue(ctx, strictOpenKey{}, true)
-}
-
-// IsStrictOpen reports whether ctx comes from [WithStrictOpen].
-func IsStrictOpen(ctx context.Context) bool { return ctx.Value(strictOpenKey{}) != nil }
 
 // WithIDsOnly marks a call of Inspect that only counts the holders of a lock, as each process of
 // leader.Spread does every second. A store may ignore the mark.
