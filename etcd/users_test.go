@@ -125,6 +125,45 @@ func TestTryAcquire_PasswordChanged(t *testing.T) {
 	})
 }
 
+// A client cannot refresh its Config.Token. The test prefers an old etcd, which keeps a lease alive
+// without a valid token.
+func TestAcquire_ConfigTokenRevoked_Refused(t *testing.T) {
+	t.Parallel()
+	e := addUsers(t, testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, System: true, Args: []string{"--bcrypt-cost=4"}}))
+	root, err := clientv3.New(clientv3.Config{Endpoints: e.Addrs(), Username: "root", Password: hard, Logger: zap.NewNop()})
+	must(t, err)
+	t.Cleanup(func() { _ = root.Close() })
+	auth, err := root.Authenticate(expect.Context(t), "app", hard)
+	must(t, err)
+	c, err := clientv3.New(clientv3.Config{Endpoints: e.Addrs(), Token: auth.Token, Logger: zap.NewNop()})
+	must(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	l, err := New(expect.Context(t), c, Options{Prefix: "app"}, lock.TTL(3*time.Second))
+	must(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	released, err := l.Acquire(expect.Context(t), "released")
+	must(t, err)
+	held, err := l.Acquire(expect.Context(t), "held")
+	must(t, err)
+
+	_, err = root.UserChangePassword(expect.Context(t), "app", "other") // revokes the user's tokens
+	must(t, err)
+	_, acquireErr := l.Acquire(expect.Context(t), "free")
+	_, newErr := New(expect.Context(t), c, Options{Prefix: "app"})
+	for call, err := range map[string]error{"Acquire": acquireErr, "New": newErr, "Release": released.Release(expect.Context(t))} {
+		if !errors.Is(err, lock.ErrRefused) || !strings.Contains(err.Error(), "new Token") || strings.Contains(err.Error(), auth.Token) {
+			t.Errorf("%s: got %v, want ErrRefused with advice and without the token", call, err)
+		}
+	}
+	rival := openURL(t, "etcd://"+url.UserPassword("root", hard).String()+"@"+e.Addrs()[0]+"/app")
+	for _, name := range []string{"released", "held"} {
+		next(t, "the rival for "+name, acquireInBackground(t, rival, name))
+	}
+	if held.Err() == nil {
+		t.Error("the lock has two holders")
+	}
+}
+
 // withChangingRights returns Lockers of app and root, and a function that sets the permission of app.
 // It prefers an old etcd: 3.4 lets a user who may only read keep a lease alive, and 3.7 does not.
 func withChangingRights(t *testing.T) (app, root lock.Locker, permit func(permission string)) {

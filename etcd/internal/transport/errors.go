@@ -14,6 +14,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
+// errConfigToken marks the refusal of a token that a user's client was given, and cannot refresh.
+var errConfigToken = errors.New("the client's Token was rejected")
+
 // advice explains errors that retrying does not solve, and ErrNoSpace, which somebody must
 // solve.
 var advice = []struct {
@@ -22,6 +25,7 @@ var advice = []struct {
 }{
 	{rpctypes.ErrAuthFailed, errors.New("wrong user or password")},
 	{rpctypes.ErrUserEmpty, errors.New("authentication required; write user:password@ before the host")},
+	{errConfigToken, errors.New("authentication failed; create a client with a new Token, or with Username and Password")},
 	{rpctypes.ErrAuthNotEnabled, errors.New("authentication is disabled on the cluster; remove the user from the URL")},
 	{rpctypes.ErrPermissionDenied, errors.New("insufficient rights; grant readwrite on the key prefix with etcdctl role grant-permission")},
 	{rpctypes.ErrNoSpace, errors.New("storage quota exceeded; compact, defragment and disarm the NOSPACE alarm")},

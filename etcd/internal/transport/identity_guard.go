@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -104,6 +105,9 @@ func (g *guard) skipForeign[T any](ctx context.Context, send func(context.Contex
 		res, err := send(ctx)
 		if err == nil || g == nil {
 			return res, err
+		}
+		if needsLogin(err) && g.client.Token != "" {
+			err = fmt.Errorf("%w: %w", errConfigToken, err)
 		}
 		if errors.Is(err, clusterpin.ErrForeign) || errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			g.doubted.Store(new(time.Now()))
