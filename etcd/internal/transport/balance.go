@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 
@@ -18,16 +17,19 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// newClient returns a client that has no connections of its own, and sends all requests over c's.
+// newClient returns a client that sends all requests over c's connections. It makes none of its own,
+// because gRPC connects only when a request passes the interceptors.
 func (c *connector) newClient() (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{
-		Endpoints: c.config.Endpoints,
-		Logger:    zap.NewNop(), // the errors contain what matters
-		DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errConnLost }),
-			grpc.WithChainUnaryInterceptor(c.invoke), grpc.WithChainStreamInterceptor(c.newStream),
-		},
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints:   []string{"127.0.0.1:0"}, // New parses this as part of a URL, which fails for an IPv6 zone
+		Logger:      zap.NewNop(),            // the errors contain what matters
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.invoke), grpc.WithChainStreamInterceptor(c.newStream)},
 	})
+	if err != nil {
+		return nil, err
+	}
+	client.SetEndpoints(c.config.Endpoints...)
+	return client, nil
 }
 
 // maxLogins bounds the logins for one request. A member refuses a token until it has applied its login.

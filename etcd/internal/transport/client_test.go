@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/interlock-go/lock/driver"
@@ -95,6 +97,28 @@ func TestDial_NoClusterHasAMajority_Fails(t *testing.T) {
 	config := clientv3.Config{Endpoints: []string{serve(t, &member{marker: "a"}), serve(t, &member{marker: "b"}), serve(t, &member{marker: "c"})}}
 	if _, err := Dial(expect.Context(t), config, "p/"); !errors.Is(err, clusterpin.ErrMixed) {
 		t.Errorf("got %v, want ErrMixed", err)
+	}
+}
+
+func TestDial_RequestsAndStreams_UseOnlyVerifiedConnections(t *testing.T) {
+	t.Parallel()
+	c := dial(t, serve(t, &member{marker: "ours"}))
+	_, err := c.Commit(expect.Context(t), new(Request), Txn{})
+	expect.OK(t, err)
+	_, err = c.KeepAlive(expect.Context(t), 10, 10*time.Second)
+	expect.OK(t, err)
+	if state := c.client.ActiveConnection().GetState(); state != connectivity.Idle {
+		t.Errorf("the client's own connection is %v, want it idle", state)
+	}
+}
+
+func TestDial_IPv6Zone_Connects(t *testing.T) {
+	t.Parallel()
+	_, port, err := net.SplitHostPort(serve(t, &member{marker: "ours"}))
+	expect.OK(t, err)
+	endpoint := "[::ffff:127.0.0.1%lo]:" + port // needs no IPv6 on the machine
+	if got := dial(t, endpoint).endpoints(); !slices.Equal(got, []string{endpoint}) {
+		t.Errorf("the endpoints are %q, want %q", got, endpoint)
 	}
 }
 

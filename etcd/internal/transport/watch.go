@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
@@ -269,7 +268,7 @@ func (c *Client) WatchChanges(ctx context.Context, keys Range, changed func()) e
 		if err = res.Err(); err != nil {
 			break
 		}
-		if err = c.guard.checkHeader(&pb.ResponseHeader{ClusterId: res.Header.GetClusterId()}); err != nil {
+		if err = c.guard.checkHeader(res.Header); err != nil {
 			break
 		}
 		open.Store(true)
