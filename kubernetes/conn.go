@@ -44,6 +44,8 @@ type conn struct {
 // connFromConfig makes connections of its own.
 func connFromConfig(config *rest.Config, namespace string) (*conn, error) {
 	config.UserAgent, config.Timeout = "interlock", 0
+	// In a pool, replies on the other connections would hide a dead one from the monitor.
+	config.MinConnectionPoolSize = 0
 	if config.Proxy == nil { // the default, but set it keeps the transport out of client-go's global cache
 		config.Proxy = utilnet.NewProxierWithNoProxyCIDR(http.ProxyFromEnvironment)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -84,6 +85,23 @@ func TestOpen_FirstAddressFails(t *testing.T) {
 		t.Cleanup(second.Close)
 		openURL(t, m.url(t, fixedToken)+"&server=https://example.com:"+port)
 	}
+}
+
+func TestOpen_KubeconfigAsksForPool_UsesOneConnection(t *testing.T) {
+	t.Parallel()
+	m := startMock(t)
+	url := m.url(t, fixedToken)
+	kubeconfig, err := os.ReadFile(filepath.Join(m.dir, "kubeconfig"))
+	must(t, err)
+	m.write(t, "kubeconfig", strings.Replace(string(kubeconfig), "server:", "min-connection-pool-size: 100, server:", 1))
+	var first atomic.Pointer[string]
+	m.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+		if first.CompareAndSwap(nil, new(r.RemoteAddr)); *first.Load() != r.RemoteAddr {
+			t.Errorf("%s %s came over another connection", r.Method, r.URL.Path)
+		}
+		return false
+	})
+	openURL(t, url)
 }
 
 func TestOpen_InPod(t *testing.T) {
