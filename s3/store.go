@@ -62,7 +62,6 @@ type bucket struct {
 
 func newBucket(client awss3.Options, o Options) *bucket {
 	client.Retryer, client.RetryMaxAttempts, client.Logger = aws.NopRetryer{}, 0, logging.Nop{}
-	client.ExpressCredentials = nil // New would tie the default one, which is the user's, to this client
 	// Many compatible servers reject the checksums that the SDK would add.
 	client.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 	client.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
@@ -190,7 +189,7 @@ func (b *bucket) putOnce(ctx context.Context, c *lease.Change) (lease.Receipt, e
 // putObject returns what it has stored. A conflict is an error.
 func (b *bucket) putObject(ctx context.Context, c *lease.Change, opts ...func(*awss3.Options)) (o object, _ error) {
 	in := &awss3.PutObjectInput{
-		Bucket: &b.name, Key: new(b.objectName(c.Key)), Body: requestBody(c.Data), ContentType: new("application/json"),
+		Bucket: &b.name, Key: new(b.objectName(c.Key)), Body: strings.NewReader(c.Data), ContentType: new("application/json"),
 		Metadata: map[string]string{metaKeepUntil: strconv.FormatInt(c.KeepUntil.Unix(), 10)}, IfMatch: b.ifMatch(c.Version),
 		ServerSideEncryption: types.ServerSideEncryption(b.options.SSEType),
 	}
@@ -235,13 +234,6 @@ func contentMD5(data string) string {
 	var sum [md5.Size]byte
 	fips140.WithoutEnforcement(func() { sum = md5.Sum([]byte(data)) }) //nolint:gosec // the protocol's checksum
 	return base64.StdEncoding.EncodeToString(sum[:])
-}
-
-// requestBody hides the reader's WriteTo. The SDK closes a body as soon as the reply arrives, and
-// its WriteTo then fails with io.EOF. If net/http has yet to check for the body's end, it takes
-// that for a failed write and closes a healthy connection.
-func requestBody(data string) io.ReadSeeker {
-	return struct{ io.ReadSeeker }{strings.NewReader(data)}
 }
 
 // delete reports false if the object has changed. Without a version it has no condition.
