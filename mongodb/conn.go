@@ -63,6 +63,9 @@ func connect(o *options.ClientOptions) (c *conn, err error) {
 	c.dialer = dialer.New(dialer.Config{Probe: func(ctx context.Context, name string) error { return probeServer(ctx, o, name) }})
 	if c.client, err = newClient(o.SetDialer(dialFunc(c.dialer.Dial)).SetServerMonitor(c.monitor(o))); err != nil {
 		c.dialer.Close()
+		if _, lookup := errors.AsType[*net.DNSError](err); lookup { // the driver reads the SRV records again
+			return nil, fmt.Errorf("%w: %w", lock.ErrUnavailable, err)
+		}
 		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
 	}
 	return c, nil

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -24,9 +22,6 @@ func init() { driver.Register(open, "mongodb", "mongodb+srv") }
 
 const defaultDatabase = "interlock"
 
-// errRecords is temporary, since DNS may just have come back.
-var errRecords = errors.New("the SRV records name hosts of another domain, or the TXT record is invalid or does not fit the URL")
-
 // settings are what a URL says.
 type settings struct {
 	Options
@@ -38,6 +33,7 @@ type settings struct {
 
 	srvMaxHosts int
 	srvService  string
+	srvSuffix   *string
 }
 
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
@@ -45,7 +41,7 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	o, err := s.clientOptions(ctx, u.Scheme)
+	o, err := s.clientOptions(u.Scheme)
 	if err != nil {
 		return nil, err
 	}
@@ -82,6 +78,9 @@ func readURL(u *driver.URL) (*settings, error) {
 	case srv:
 		dns := srvSpellings.Read(u)
 		s.srvMaxHosts, s.srvService = u.Int(dns.Name("srvMaxHosts"), 0, 0, 1000), u.Str(dns.Name("srvServiceName"), "mongodb")
+		if name := dns.Name(srvSuffixOption); u.Has(name) {
+			s.srvSuffix = new(u.Str(name, ""))
+		}
 	case s.address.Host == "":
 		u.Mistake("no host (as in mongodb://localhost:27017/database)")
 	case u.Socket() != "" && !strings.HasSuffix(u.Socket(), ".sock"):
@@ -152,9 +151,9 @@ func (s *settings) parse(scheme string, query []string) *options.ClientOptions {
 	return options.Client().ApplyURI(scheme + ":" + address + "?" + strings.Join(query, "&"))
 }
 
-// clientOptions first parses the URL without DNS, since the driver's errors do not tell a mistake
-// from an outage. Nor do they name the option.
-func (s *settings) clientOptions(ctx context.Context, scheme string) (_ *options.ClientOptions, err error) {
+// clientOptions first parses the URL without DNS, to tell a mistake from a problem with the
+// records. It finds the option at fault itself, since the driver does not name one in a conflict.
+func (s *settings) clientOptions(scheme string) (_ *options.ClientOptions, err error) {
 	defer func() {
 		if errclass.IsForbiddenByFIPS(err) {
 			err = fmt.Errorf("%w: URL: %w", lock.ErrInvalid, err)
@@ -171,10 +170,8 @@ func (s *settings) clientOptions(ctx context.Context, scheme string) (_ *options
 		return nil, fmt.Errorf("%w: URL: MongoDB's driver rejects the login, or several parameters", lock.ErrInvalid)
 	}
 	if scheme != "mongodb" {
-		srv := fmt.Sprintf("srvMaxHosts=%d&srvServiceName=%s", s.srvMaxHosts, url.QueryEscape(s.srvService))
-		if o = s.parse(scheme, append(s.query, srv)); o.Validate() != nil {
-			_, _, err := net.DefaultResolver.LookupSRV(ctx, s.srvService, "tcp", s.address.Host)
-			return nil, fmt.Errorf("%w: %w", lock.ErrUnavailable, cmp.Or(err, errRecords))
+		if o, err = s.resolve(scheme); err != nil {
+			return nil, err
 		}
 	}
 	if s.files != nil {
@@ -185,4 +182,22 @@ func (s *settings) clientOptions(ctx context.Context, scheme string) (_ *options
 	}
 	o.Hosts = slices.Compact(slices.Sorted(slices.Values(o.Hosts))) // conn.monitor counts them
 	return o, nil
+}
+
+// resolve parses the URL with its SRV and TXT records. A problem with them is temporary, since
+// they change without the client.
+func (s *settings) resolve(scheme string) (*options.ClientOptions, error) {
+	srv := fmt.Sprintf("srvMaxHosts=%d&srvServiceName=%s", s.srvMaxHosts, url.QueryEscape(s.srvService))
+	if s.srvSuffix != nil {
+		srv += "&" + srvSuffixOption + "=" + url.QueryEscape(*s.srvSuffix)
+	}
+	o := s.parse(scheme, append(s.query, srv))
+	switch err := o.Validate(); {
+	case err == nil:
+		return o, nil
+	case hasText(err, `invalid option "`+srvSuffixOption):
+		return nil, fmt.Errorf("%w: URL: parameter %q must be a domain such as db.example.com", lock.ErrInvalid, srvSuffixOption)
+	default:
+		return nil, fmt.Errorf("%w: the DNS records of _%s._tcp.%s: %w", lock.ErrUnavailable, s.srvService, s.address.Host, err)
+	}
 }

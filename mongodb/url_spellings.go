@@ -54,7 +54,9 @@ var spellings = slices.Concat(urlparam.Table{
 	urlparam.Refuse("user username password database dbName", "write mongodb://user:password@host/database"),
 }, urltls.Spellings("tlsCAFile", "tlsCertificateFile", "tlsPrivateKeyFile"), inAnyCase(passedOptions...))
 
-var srvSpellings = inAnyCase("srvMaxHosts", "srvServiceName")
+const srvSuffixOption = "srvAllowedHostsSuffix"
+
+var srvSpellings = inAnyCase("srvMaxHosts", "srvServiceName", srvSuffixOption)
 
 func inAnyCase(names ...string) urlparam.Table {
 	var t urlparam.Table

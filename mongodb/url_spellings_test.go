@@ -25,7 +25,7 @@ func TestURL_OptionsOfOtherDrivers_AreAccepted(t *testing.T) {
 		"tlsDisableCertificateRevocationCheck=true", "useNewUrlParser=true&gssapiServiceName=mongodb",
 		"3t.uriVersion=3&3t.connection.name=shop&3t.alwaysShowAuthDB=true&3t.sslTlsVersion=TLS",
 	} {
-		if _, o, err := parse(expect.Context(t), "mongodb://u:p@127.0.0.1:1/?"+query); err != nil || o.Auth.AuthMechanism != "" {
+		if _, o, err := parse("mongodb://u:p@127.0.0.1:1/?" + query); err != nil || o.Auth.AuthMechanism != "" {
 			t.Errorf("%s: got %v, want the default login", query, err)
 		}
 	}
@@ -43,7 +43,7 @@ func TestURL_SecurityThatCannotBeHonoured_IsRefused(t *testing.T) {
 		"proxyPassword=S3CR3T":          "tunnel",
 		"sslPEMKeyFile=a&ssl_keyfile=b": "only one certificate",
 	} {
-		_, _, err := parse(expect.Context(t), "mongodb://127.0.0.1:1/?"+query)
+		_, _, err := parse("mongodb://127.0.0.1:1/?" + query)
 		if !errors.Is(err, lock.ErrInvalid) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), expect.Secret) {
 			t.Errorf("%s: got %v, want ErrInvalid with %q and no secret", query, err, want)
 		}
@@ -76,7 +76,7 @@ func TestURL_VerificationOptions_AreHonoured(t *testing.T) {
 	ca := filepath.Join(t.TempDir(), "ca")
 	expect.OK(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	checkVerification(t, server.Listener.Addr().String(), ca, func(url string) error {
-		_, o, err := parse(expect.Context(t), url)
+		_, o, err := parse(url)
 		expect.OK(t, err)
 		conn, err := (&tls.Dialer{Config: o.TLSConfig}).DialContext(expect.Context(t), "tcp", o.Hosts[0])
 		if err == nil {

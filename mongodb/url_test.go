@@ -1,7 +1,6 @@
 package mongodb
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -37,7 +36,7 @@ func init() {
 	}
 }
 
-func parse(ctx context.Context, url string) (*settings, *options.ClientOptions, error) {
+func parse(url string) (*settings, *options.ClientOptions, error) {
 	u, err := driver.ParseURL(url)
 	if err != nil {
 		return nil, nil, err
@@ -46,12 +45,13 @@ func parse(ctx context.Context, url string) (*settings, *options.ClientOptions, 
 	if err != nil {
 		return nil, nil, err
 	}
-	o, err := s.clientOptions(ctx, u.Scheme)
+	o, err := s.clientOptions(u.Scheme)
 	return s, o, err
 }
 
 func TestURL(t *testing.T) {
 	srvRecords.Store("cluster0.interlock.test", []*net.SRV{{Target: "a.interlock.test.", Port: 1}, {Target: "b.interlock.test.", Port: 2}})
+	srvRecords.Store("elsewhere.interlock.test", []*net.SRV{{Target: "a.hosts.test.", Port: 1}})
 	for url, want := range map[string]string{
 		"mongodb://h":                                            "[h] interlock",
 		"mongodb://h?replicaset=rs0&SSL=true":                    "[h] interlock set=rs0 tls",
@@ -67,9 +67,10 @@ func TestURL(t *testing.T) {
 		"mongodb://h/shop?readPreference=nearest&readPreferenceTags=dc:a&readPreferenceTags=":                       "[h] shop",
 		"mongodb://u:p@h/?authMechanism=GSSAPI&authMechanismProperties=SERVICE_NAME:db":                             "[h] interlock u:p@$external map[SERVICE_NAME:db]",
 		"mongodb+srv://u:p@cluster0.interlock.test/?retryWrites=true&w=majority&appName=Cluster0":                   "[a.interlock.test:1 b.interlock.test:2] interlock u:p@admin tls",
+		"mongodb+srv://elsewhere.interlock.test/?srvallowedhostssuffix=hosts.test":                                  "[a.hosts.test:1] interlock tls",
 		"mongodb+srv://cluster0.interlock.test/shop?tls=false&srvServiceName=db&srvMaxHosts=2&collection=c&prefix=": "[a.interlock.test:1 b.interlock.test:2] shop",
 	} {
-		s, o, err := parse(expect.Context(t), url)
+		s, o, err := parse(url)
 		if err != nil {
 			t.Errorf("%s: %v", url, err)
 			continue
@@ -99,32 +100,33 @@ func TestURL_Mistakes(t *testing.T) {
 	expect.OK(t, os.WriteFile(empty, nil, 0o600))
 	const host = "mongodb://u:S3CR3T@127.0.0.1:1"
 	for url, want := range map[string]string{
-		"mongodb://":                                           "no host",
-		"mongodb://%2Ftmp%2Fmongo":                             ".sock",
-		"mongodb://:S3CR3T@127.0.0.1:1":                        "login",
-		"mongodb+srv://a.interlock.test:1":                     "without a port",
-		"mongodb+srv://a.interlock.test,b.test":                "one DNS name",
-		"mongodb+srv://a.interlock.test?ssl=perhaps":           `"ssl"`,
-		"mongodb+srv://a.interlock.test?srvMaxHosts=all":       `"srvMaxHosts"`,
-		"mongodb+srv://a.interlock.test?directConnection=true": "directConnection",
-		host + "/a.b":                                          "database's name",
-		host + "/a/b":                                          "database's name",
-		host + "/" + strings.Repeat("a", 64):                   "database's name",
-		host + "/local":                                        "belongs to the server",
-		host + "/?collection=system.js":                        "collection's name",
-		host + "/?collection=%00":                              "collection's name",
-		host + "/?prefix=" + strings.Repeat("a", 129):          "prefix",
-		host + "/?replicSet=rs0":                               `did you mean "replicaSet"`,
-		host + "/?srvMaxHosts=1":                               `"srvMaxHosts" is unknown`,
-		host + "/?appName=a&maxPoolSize=-1":                    `"maxPoolSize"`,
-		host + "/?heartbeatFrequencyMS=1":                      `"heartbeatFrequencyMS"`,
-		host + "/?authMechanism=S3CR3T":                        `"authMechanism"`,
-		host + "/?authMechanismProperties=S3CR3T":              `"authMechanismProperties"`,
-		host + ",127.0.0.1:2/?directConnection=true":           `"directConnection"`,
-		host + "/?tlsCAFile=/S3CR3T":                           `"tlsCAFile"`,
-		host + "/?tlscafile=" + empty:                          "no certificate",
-		host + "/?tlsCertificateKeyFile=" + empty:              `"tlsCertificateKeyFile"`,
-		host + "/?tlsCertificateKeyFilePassword=S3CR3T":        "tlsCertificateKeyFile",
+		"mongodb://":                                                  "no host",
+		"mongodb://%2Ftmp%2Fmongo":                                    ".sock",
+		"mongodb://:S3CR3T@127.0.0.1:1":                               "login",
+		"mongodb+srv://a.interlock.test:1":                            "without a port",
+		"mongodb+srv://a.interlock.test,b.test":                       "one DNS name",
+		"mongodb+srv://a.interlock.test?ssl=perhaps":                  `"ssl"`,
+		"mongodb+srv://a.interlock.test?srvMaxHosts=all":              `"srvMaxHosts"`,
+		"mongodb+srv://a.interlock.test?directConnection=true":        "directConnection",
+		host + "/a.b":                                                 "database's name",
+		host + "/a/b":                                                 "database's name",
+		host + "/" + strings.Repeat("a", 64):                          "database's name",
+		host + "/local":                                               "belongs to the server",
+		host + "/?collection=system.js":                               "collection's name",
+		host + "/?collection=%00":                                     "collection's name",
+		host + "/?prefix=" + strings.Repeat("a", 129):                 "prefix",
+		host + "/?replicSet=rs0":                                      `did you mean "replicaSet"`,
+		host + "/?srvMaxHosts=1":                                      `"srvMaxHosts" is unknown`,
+		host + "/?appName=a&maxPoolSize=-1":                           `"maxPoolSize"`,
+		host + "/?heartbeatFrequencyMS=1":                             `"heartbeatFrequencyMS"`,
+		host + "/?authMechanism=S3CR3T":                               `"authMechanism"`,
+		host + "/?authMechanismProperties=S3CR3T":                     `"authMechanismProperties"`,
+		host + ",127.0.0.1:2/?directConnection=true":                  `"directConnection"`,
+		host + "/?tlsCAFile=/S3CR3T":                                  `"tlsCAFile"`,
+		host + "/?tlscafile=" + empty:                                 "no certificate",
+		host + "/?tlsCertificateKeyFile=" + empty:                     `"tlsCertificateKeyFile"`,
+		host + "/?tlsCertificateKeyFilePassword=S3CR3T":               "tlsCertificateKeyFile",
+		"mongodb+srv://a.interlock.test?srvAllowedHostsSuffix=S3CR3T": `"srvAllowedHostsSuffix" must be a domain`,
 		host + "/?tlsCertificateKeyFilePassword=S3CR3T&tlsCertificateKeyFile=" + empty: `"tlsCertificateKeyFile"`,
 	} {
 		_, err := lock.Open(expect.Context(t), url)
@@ -137,6 +139,7 @@ func TestURL_Mistakes(t *testing.T) {
 // The driver alone would wait for 30 s, and then report a timeout.
 func TestOpen_Unreachable(t *testing.T) {
 	names.Fail("_mongodb._tcp.down.interlock.test")
+	srvRecords.Store("foreign.interlock.test", []*net.SRV{{Target: "a.hosts.test.", Port: 1}})
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	expect.OK(t, err)
 	defer silent.Close()
@@ -145,12 +148,23 @@ func TestOpen_Unreachable(t *testing.T) {
 		"mongodb://127.0.0.1:1,127.0.0.1:2/shop":                         "127.0.0.1:2: dial tcp",
 		"mongodb://nowhere.interlock.test/shop":                          "no such host",
 		"mongodb+srv://nowhere.interlock.test":                           "no such host",
+		"mongodb+srv://foreign.interlock.test":                           "not matched",
 		"mongodb+srv://down.interlock.test":                              "_mongodb._tcp.down.interlock.test",
 	} {
 		_, err := lock.Open(expect.Context(t), url)
 		if !errors.Is(err, lock.ErrUnavailable) || strings.Contains(err.Error(), "server selection") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want ErrUnavailable with %q", url, err, want)
 		}
+	}
+}
+
+func TestConnect_SRVRecordsVanishAfterParsing(t *testing.T) {
+	srvRecords.Store("brief.interlock.test", []*net.SRV{{Target: "a.interlock.test.", Port: 1}})
+	_, o, err := parse("mongodb+srv://brief.interlock.test")
+	expect.OK(t, err)
+	srvRecords.Delete("brief.interlock.test")
+	if _, err := connect(o); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("got %v, want ErrUnavailable", err)
 	}
 }
 
