@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -26,7 +27,10 @@ import (
 func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	errs := s.askAll(ctx, func(ctx context.Context, n *node) error { return n.open(ctx) })
+	errs, err := s.openAll(ctx)
+	if err != nil {
+		return err
+	}
 	var down, refused []error
 	var waits []time.Duration
 	runs := make(map[string]string)
@@ -52,9 +56,6 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		runs[run] = n.addr
 		samples[i] = seen
 		waits = append(waits, wait)
-	}
-	if len(s.nodes)-len(refused) < s.quorum { // whatever the other servers would answer
-		return refused[0]
 	}
 	if len(refused) > 0 {
 		var attempts []errclass.Attempt
@@ -88,6 +89,25 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		}
 	}
 	return nil
+}
+
+// openAll returns each server's error. If so many refuse that no quorum is left, it returns a
+// refusal instead, without waiting for the others.
+func (s *store) openAll(ctx context.Context) ([]error, error) {
+	ctx, refuse := context.WithCancelCause(ctx)
+	defer refuse(nil)
+	var refusals atomic.Int64
+	errs := s.askAll(ctx, func(ctx context.Context, n *node) error {
+		err := n.open(ctx)
+		if errors.Is(err, lock.ErrRefused) && len(s.nodes)-int(refusals.Add(1)) < s.quorum {
+			refuse(fmt.Errorf("%s: %w", n.addr, err))
+		}
+		return err
+	})
+	if cause := context.Cause(ctx); errors.Is(cause, lock.ErrRefused) {
+		return nil, cause
+	}
+	return errs, nil
 }
 
 // open checks that the server can run the scripts.

@@ -86,19 +86,13 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 	}
 	errs := slices.Repeat([]error{fmt.Errorf("%w: request timed out", driver.ErrUnavailable)}, len(s.nodes))
 	var enough <-chan time.Time
-	var succeeded, refused int
+	var succeeded int
 	for range s.nodes {
 		select {
 		case r := <-results:
 			errs[r.i] = r.err
 			if r.err == nil {
 				succeeded++
-			}
-			if errors.Is(r.err, lock.ErrRefused) {
-				refused++
-			}
-			if s.refusalDecides(ctx, refused) {
-				return errs
 			}
 			if succeeded == s.quorum && enough == nil {
 				wait := time.Since(began) + max(time.Second, s.o.NodeTimeout)
