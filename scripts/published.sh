@@ -2,9 +2,10 @@
 # The published modules, for the scripts that read this file in the top folder of a clone.
 
 module=github.com/interlock-go/lock
-# The libraries require only the root module, and replace it with its folder. The command
-# requires the root module and libraries, and has their checksums in its go.sum. It may have no
-# replace directive, so before a push, tidy it with "../../scripts/local-origin go mod tidy".
+# The root module and the libraries require each other, and replace each other with their folders:
+# see internal/samerelease. The root requires the command in the same way. The command requires the
+# root module and libraries, and has their checksums in its go.sum. It may have no replace
+# directive, so before a push, tidy it with "../../scripts/local-origin go mod tidy".
 libraries=(mysql kubernetes s3 mongodb lockotel zookeeper/kerberos storetest internal/harness/torture)
 command=cmd/interlock
 # These replace our modules with their folders, but "go mod tidy" copies the libraries' pins into them.

@@ -51,7 +51,7 @@ func kerberosURL(t *testing.T) string {
 }
 
 // TestInstall releases a clone of HEAD, whose pins may be stale, and installs it in each way: at
-// the tag, and from main after a later change. It then releases that change.
+// the tag, and from main after a later change.
 func TestInstall(t *testing.T) {
 	urls := map[string]string{"redis": deploy(t, "redis").URL, "mysql": deploy(t, "mysql").URL, "file": "file://" + t.TempDir()}
 	urls["zookeeper/kerberos"] = kerberosURL(t)
@@ -128,11 +128,6 @@ func TestInstall(t *testing.T) {
 		bin := t.TempDir()
 		must(t, published(t, repo, bin, "env", "GOBIN="+bin, "go", "install", module+"/cmd/interlock@main"))
 		runCommand(t, bin, afterNewVersion)
-	})
-	t.Run("next release", func(t *testing.T) {
-		commitFile(t, repo, "CHANGELOG.md", changes)
-		commitFile(t, repo, "scripts/archives", "#!/bin/sh\nmkdir dist\n") // the first release has tested it
-		release(t, repo, nextVersion)
 	})
 	t.Run("module cache", func(t *testing.T) {
 		downloads := os.DirFS(filepath.Join(run(t, repo, "go", "env", "GOMODCACHE"), "cache/download"))

@@ -21,11 +21,13 @@ const (
 	nextVersion     = "v1.999.1"
 	afterNewVersion = "v1.999.1-0." // how the versions of later commits begin
 	thisPlatform    = "PLATFORMS=" + runtime.GOOS + "/" + runtime.GOARCH
+	commandModule   = "cmd/interlock"
+	noArchives      = "#!/bin/sh\nmkdir dist\n" // in place of scripts/archives
 	changes         = "# Changes\n\n## Unreleased\n\n- A change.\n\n## 8b57598\n\n- The first.\n"
 )
 
 var (
-	publishedModules = slices.Concat(libraries, []string{"cmd/interlock", "internal/harness/torture"})
+	publishedModules = slices.Concat(libraries, []string{commandModule, "internal/harness/torture"})
 	pinPattern       = regexp.MustCompile(regexp.QuoteMeta(module) + `\S* (v\S+)`)
 	installBlock     = regexp.MustCompile(`(?s)<!-- install:.*<!-- /install -->`)
 )
@@ -63,7 +65,7 @@ func pinOnce(t *testing.T, repo string) {
 	t.Helper()
 	parent := run(t, repo, "git", "rev-parse", "HEAD")[:12]
 	pin(t, repo, 1)
-	for _, dir := range publishedModules[1:] {
+	for _, dir := range publishedModules {
 		for _, m := range pinPattern.FindAllString(read(t, filepath.Join(repo, dir, "go.mod")), -1) {
 			if !strings.HasSuffix(m, parent) {
 				t.Errorf("%s requires %s, want the commit %s", dir, m, parent)
@@ -92,7 +94,7 @@ func release(t *testing.T, repo, version string) string {
 	if log := read(t, filepath.Join(repo, "CHANGELOG.md")); !strings.Contains(log, "## Unreleased\n\n## "+version+" (") {
 		t.Errorf("the changelog does not name the version:\n%s", log)
 	}
-	for _, dir := range publishedModules[1:] {
+	for _, dir := range publishedModules {
 		must(t, checkRequires(t, filepath.Join(repo, dir), version))
 	}
 	checkModules(t, repo)
@@ -207,7 +209,6 @@ func TestPins(t *testing.T) {
 	must(t, published(t, repo, t.TempDir(), "sh", "-ec", script))
 
 	commitFile(t, repo, "redis/planted_test.go", "package redis\n")
-	commitFile(t, repo, "cmd/interlock/planted.go", "package main\n")
 	commitFile(t, repo, "docs/planted.md", "")
 	must(t, checkPins(t, repo))
 
@@ -216,13 +217,16 @@ func TestPins(t *testing.T) {
 	run(t, repo, "git", "checkout", "mysql/go.mod")
 
 	commitFile(t, repo, "mysql/planted.go", "package mysql\n")
-	caught(t, checkPins(t, repo), "mysql/planted.go")
+	commitFile(t, repo, "cmd/interlock/planted.go", "package main\n")
+	err := checkPins(t, repo)
+	caught(t, err, "mysql/planted.go")
+	caught(t, err, "cmd/interlock/planted.go")
 }
 
 // The command cannot require a commit whose libraries pin a lost commit, or are not tidy.
 func TestPins_Repair(t *testing.T) {
 	repo := clone(t)
-	write(t, filepath.Join(repo, "mysql/go.mod"), read(t, filepath.Join(repo, "mysql/go.mod"))+"require go.yaml.in/yaml/v3 v3.0.5\n")
+	write(t, filepath.Join(repo, "mysql/go.mod"), read(t, filepath.Join(repo, "mysql/go.mod"))+"require go.yaml.in/yaml/v4 v4.0.0\n")
 	run(t, repo, "git", "checkout", "--orphan", "squashed")
 	run(t, repo, "git", "commit", "-am", "Squash the history")
 	caught(t, checkPins(t, repo), "not a commit of this branch")
