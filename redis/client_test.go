@@ -15,6 +15,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/fence/redisfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -45,7 +46,7 @@ func TestWrappedClusterWithoutInfo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, node := range c.Nodes {
-		rules := append([]any{"acl", "setuser", "u", "on", ">pw", "~interlock:*", "&interlock:*", "+cluster|slots", "+command", "+asking", "+scan"}, asAny(rights)...)
+		rules := append([]any{"acl", "setuser", "u", "on", ">pw", "~interlock:*", "&interlock:*", "+cluster|slots", "+asking", "+scan"}, asAny(rights)...)
 		must(t, adminOf(t, node).Do(ctx, append(rules, "-info")...).Err())
 	}
 	client := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: c.Addrs(), Username: "u", Password: "pw"})
@@ -114,6 +115,25 @@ func TestUnusableClients(t *testing.T) {
 	defer ring.Close()
 	if _, err := New(t.Context(), wrapper{ring}, Options{}); !errors.Is(err, lock.ErrInvalid) {
 		t.Errorf("a wrapped Ring: %v", err)
+	}
+	multi, err := goredis.NewMultiDBClient(t.Context(), &goredis.MultiDBOptions{
+		Clients: []goredis.MultiDBClientConfig{{Options: &goredis.Options{Addr: srv.Addr()}, SkipInitialHealthCheck: true}},
+	})
+	must(t, err)
+	defer multi.Close()
+	blocking, err := multi.AutoPipeline()
+	must(t, err)
+	async, err := multi.AsyncAutoPipeline()
+	must(t, err)
+	for _, c := range []goredis.UniversalClient{multi, wrapper{multi}, struct{ *goredis.MultiDBClient }{multi}, blocking, wrapper{async}} {
+		if _, err := New(t.Context(), c, Options{}); !errors.Is(err, lock.ErrInvalid) {
+			t.Errorf("a MultiDBClient as %T: %v", c, err)
+		}
+		for _, err := range []error{redisfence.Set(t.Context(), c, "r", 1, "k", "v"), redisfence.Raise(t.Context(), c, "r", 1), redisfence.Adopt(t.Context(), c, "r")} {
+			if !errors.Is(err, lock.ErrInvalid) {
+				t.Errorf("the fence on a MultiDBClient as %T: %v", c, err)
+			}
+		}
 	}
 	closed := srv.admin()
 	must(t, closed.Close())

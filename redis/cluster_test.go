@@ -202,7 +202,7 @@ func TestCluster(t *testing.T) {
 	})
 
 	t.Run("rights", func(t *testing.T) {
-		rules := append([]any{"acl", "setuser", "u", "reset", "on", ">pw", "~app:*", "&app:*", "+cluster|slots", "+command"}, asAny(rights)...)
+		rules := append([]any{"acl", "setuser", "u", "reset", "on", ">pw", "~app:*", "&app:*", "+cluster|slots"}, asAny(rights)...)
 		must(t, admin.ForEachMaster(ctx, func(ctx context.Context, node *goredis.Client) error { return node.Do(ctx, rules...).Err() }))
 		url := strings.Replace(clusterURL(c, "?prefix=app:"), "://", "://u:pw@", 1)
 		if _, err := expect.Open(ctx, url); !errors.Is(err, lock.ErrRefused) || !strings.Contains(err.Error(), "+asking") {

@@ -34,7 +34,7 @@ func (a *address) client(refuseEviction bool) *ownClient {
 	switch {
 	case a.cluster:
 		c.dialer = a.OpenDialer(dialTimeout)
-		c.nodes = redisconn.NewCluster(&o, refuseEviction)
+		c.nodes = redisconn.NewCluster(&o, a.TLS, refuseEviction)
 		c.UniversalClient, c.closer = c.nodes.ClusterClient, c.nodes
 	case a.master != "":
 		c.sentinels, c.dialer = a.OpenSentinels(&o, dialTimeout)

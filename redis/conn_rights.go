@@ -77,6 +77,18 @@ func (s *store) checkWait(ctx context.Context, master goredis.UniversalClient, i
 	return nil
 }
 
+// checkSlots returns an error if a master refuses to list the replicas to a user's ClusterClient, which
+// itself needs only CLUSTER SHARDS.
+func (s *store) checkSlots(ctx context.Context, master *goredis.Client) error {
+	if s.replicas.required < 0 || s.owned != nil || !s.cluster {
+		return nil
+	}
+	if err := master.ClusterSlots(ctx).Err(); goredis.HasErrorPrefix(err, "NOPERM") {
+		return &noCheckError{"ask the Cluster for the master's replicas", "+cluster|slots", withoutReplicas, err}
+	}
+	return nil
+}
+
 // checkSentinels returns an error if the Sentinels of a URL refuse to list the replicas.
 func (s *store) checkSentinels(ctx context.Context) error {
 	if s.replicas.required < 0 || s.owned == nil || s.owned.sentinels == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence/redisfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -142,5 +143,30 @@ func TestFence_HookPrefixesKeysOnce(t *testing.T) {
 	must(t, redisfence.Set(ctx, client, "{r}", 1, "{r}:stock", "9"))
 	if got := plain.Get(ctx, "app:{r}:stock").Val(); got != "9" {
 		t.Errorf("the prefixed key has %q", got)
+	}
+}
+
+// failureHook counts the commands that get no answer, as a circuit breaker or a tracer does.
+type failureHook struct {
+	argsHook
+	failures *atomic.Int32
+}
+
+func (h failureHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+	return func(ctx context.Context, cmd goredis.Cmder) error {
+		err := next(ctx, cmd)
+		if err != nil && !redisconn.Answered(err) {
+			h.failures.Add(1)
+		}
+		return err
+	}
+}
+
+func TestNew_HealthyServer_HooksSeeNoFailure(t *testing.T) {
+	client, hook := startServer(t).admin(), failureHook{argsHook{change: func([]any) {}}, new(atomic.Int32)}
+	client.AddHook(hook)
+	onClient(t, client, Options{})
+	if n := hook.failures.Load(); n != 0 {
+		t.Errorf("the hook saw %d failed commands", n)
 	}
 }

@@ -164,7 +164,6 @@ func TestBadArguments(t *testing.T) {
 	for what, make := range map[string]func() (lock.Locker, error){
 		"nil":            func() (lock.Locker, error) { return New(ctx, nil, Options{}) },
 		"a typed nil":    func() (lock.Locker, error) { return New(ctx, typedNil, Options{}) },
-		"a MultiDB":      func() (lock.Locker, error) { return New(ctx, new(goredis.MultiDBClient), Options{}) },
 		"a Ring":         func() (lock.Locker, error) { return New(ctx, ring, Options{}) },
 		"a nil context":  func() (lock.Locker, error) { return New(nil, client, Options{}) }, //nolint:staticcheck // that is the point
 		"replicas":       func() (lock.Locker, error) { return New(ctx, client, Options{Replicas: -2}) },

@@ -8,8 +8,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// go-redis exports neither a client's hooks nor the client behind an AutoPipeliner. This file
-// reads both by reflection, checks every type on the way, and writes nothing.
+// go-redis exports neither a client's hooks, nor whether it is closed, nor the client behind an
+// AutoPipeliner. This file reads them by reflection, checks every type on the way, and writes nothing.
 
 // FailoverAddr is the Addr in the options of a Client that asks Sentinels.
 const FailoverAddr = "FailoverClient"
@@ -53,6 +53,17 @@ func unwrap(v reflect.Value, depth int) goredis.UniversalClient {
 		}
 	}
 	return nil
+}
+
+// IsClosed reports whether client is known to be closed. A command would tell too, but its hooks
+// would see that.
+func IsClosed(client *goredis.Client) bool {
+	field, ok := reflect.TypeFor[goredis.Client]().FieldByName("apClosed")
+	if !ok || field.Type != reflect.TypeFor[*atomic.Bool]() {
+		return false
+	}
+	closed, err := reflect.ValueOf(client).Elem().FieldByIndexErr(field.Index)
+	return err == nil && !closed.IsNil() && (*atomic.Bool)(closed.UnsafePointer()).Load()
 }
 
 // Hooks returns the hooks that were added to client. ok is false if this version of go-redis

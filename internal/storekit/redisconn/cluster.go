@@ -2,6 +2,7 @@ package redisconn
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -28,13 +29,14 @@ type Cluster struct {
 	closed bool
 }
 
-// NewCluster returns a Cluster with options from Access.Options.
-func NewCluster(o *goredis.UniversalOptions, refuseEviction bool) *Cluster {
+// NewCluster returns a Cluster with options from Access.Options. secure is nil without TLS.
+func NewCluster(o *goredis.UniversalOptions, secure *tls.Config, refuseEviction bool) *Cluster {
 	c := &Cluster{seeds: slices.Clone(o.Addrs), options: *o.Simple(), refuseEviction: refuseEviction, pools: make(map[string]*Pool)}
 	options := o.Cluster()
+	options.TLSConfig = secure // only selects the TLS ports of CLUSTER SHARDS: the Dialer does the handshake
 	options.NewClient = func(o *goredis.Options) *goredis.Client {
 		node := goredis.NewClient(o)
-		node.AddHook(routeHook{c.Pool(o.Addr)})
+		node.AddHook(topologyHook{routeHook{c.Pool(o.Addr)}})
 		return node
 	}
 	c.ClusterClient = goredis.NewClusterClient(options)

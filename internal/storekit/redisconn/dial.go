@@ -21,7 +21,7 @@ func (a *Access) openDialer(timeout time.Duration, probe func(context.Context, s
 	return a.dialer
 }
 
-// dial obeys ctx during the TLS handshake too, unlike go-redis' own dialer.
+// dial connects, with TLS if the URL has it. timeout is that of the handshake.
 func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Duration) (net.Conn, error) {
 	if a.Unix {
 		network = "unix"

@@ -110,9 +110,11 @@ func (ks Keyspace) readLocks(ctx context.Context, server goredis.UniversalClient
 		if batch > 2 && Answered(r.Err()) { // several hash slots, or a key that the user may not read
 			return ks.readLocks(ctx, server, keys, 2)
 		}
-		if goredis.HasErrorPrefix(r.Err(), "TRYAGAIN") { // a migrating slot rejects missing keys
+		// A migrating slot rejects missing keys, and the node that imports it redirects without ASKING.
+		if isReply(r.Err(), "TRYAGAIN", "MOVED") {
 			*r = listScript.Run(2, keys[i*batch], keys[i*batch], ks.Raw)
-			Send(ctx, server, r)
+			r.UseSource() // ASKING would not cover a second attempt
+			Send(ctx, server, new(Command("asking")), r)
 		}
 		if err := r.Err(); err != nil && !isOutOfReach(err) {
 			return nil, err
@@ -176,7 +178,7 @@ func servers(ctx context.Context, client goredis.UniversalClient) ([]goredis.Uni
 	}
 	var mu sync.Mutex
 	var all []goredis.UniversalClient
-	err := cluster.ForEachMaster(ctx, func(_ context.Context, c *goredis.Client) error {
+	err := ForEachMaster(ctx, cluster, func(_ context.Context, c *goredis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 		all = append(all, c)

@@ -113,7 +113,7 @@ func send(ctx context.Context, client goredis.UniversalClient, mode sendMode, re
 		if part, ok := r.Val().([]any); ok && part == nil {
 			r.SetVal(nil) // the connection broke in the middle of this answer
 		}
-		if r.Val() == nil && r.Err() == nil { // go-redis leaves it so if the server refused the connection
+		if r.Val() == nil && r.Err() == nil { // a hook, such as routeHook, has failed the whole pipeline
 			r.SetErr(cmp.Or(err, errNoReply))
 		}
 	}
