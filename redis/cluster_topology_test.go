@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,7 +72,17 @@ func TestCluster_MasterWasReplaced_IsLeftOut(t *testing.T) {
 	must(t, dead.Kill())
 	awaitNodes(t, alive, "master,fail ")
 
-	for name, s := range map[string]*store{"a URL": openStore(t, url), "a ClusterClient": onClient(t, clusterClient(t, c.Nodes[1].Addr()), Options{})} {
+	client := goredis.NewClusterClient(&goredis.ClusterOptions{
+		Addrs: []string{c.Nodes[1].Addr()},
+		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == dead.Addr() {
+				t.Error("the dead master is dialed, which takes seconds if its host is silent")
+			}
+			return new(net.Dialer).DialContext(ctx, network, addr)
+		},
+	})
+	defer client.Close()
+	for name, s := range map[string]*store{"a URL": openStore(t, url), "a ClusterClient": onClient(t, client, Options{})} {
 		if _, err := s.Checkup(ctx); err != nil {
 			t.Errorf("%s: Checkup: %v", name, err)
 		}
