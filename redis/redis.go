@@ -125,7 +125,8 @@ func (o *Options) check() error {
 //
 // Add hooks before you call New, or make them obey ctx. A ClusterClient's own hooks miss the
 // requests for new locks, which go to the client of one node: see its OnNewNode. With TLS, set
-// TLSConfig.ServerName, or the Locker cannot reconnect during a DNS outage.
+// TLSConfig.ServerName, or the Locker cannot reconnect during a DNS outage. A ClusterClient needs a
+// TLSConfig even if its Dialer does the handshake, or go-redis takes the wrong ports for the nodes.
 //
 // A Client with streamed credentials or without deadlines uses that pipeline pool too. Locks can be
 // lost if the pool is disabled or exhausted (PipelinePoolSize), or if go-redis cannot reconnect.
