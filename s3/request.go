@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
@@ -56,7 +58,7 @@ func (b *bucket) retry[T any](ctx context.Context, renewal bool, request func() 
 	}
 	for attempt, began := 1, time.Now(); ; attempt++ {
 		result, err = request()
-		if isStaleToken(err) {
+		if isStaleToken(err) || isDenied(err) && b.hasExpiredCredentials(ctx) {
 			b.refreshCredentials()
 		}
 		if !mayRepeat(err, attempt, time.Since(began)) {
@@ -75,7 +77,7 @@ func mayRepeat(err error, attempts int, elapsed time.Duration) bool {
 	switch {
 	case isThrottled(err):
 		return elapsed < 2*writeInterval
-	case hasCode(err, "AccessDenied"):
+	case isDenied(err):
 		return attempts < maxDeniedAttempts
 	}
 	return isRetryable(err) && attempts < maxAttempts
@@ -95,6 +97,17 @@ func (b *bucket) sendAtOpen[T any](ctx context.Context, action string, request f
 			return result, err
 		}
 	}
+}
+
+// hasExpiredCredentials reports that the SDK signs with expired credentials. After its provider
+// has failed once, it does so for 60 to 90 s before it asks again.
+func (b *bucket) hasExpiredCredentials(ctx context.Context) bool {
+	cache, ok := b.client.Options().Credentials.(*aws.CredentialsCache)
+	if !ok {
+		return false
+	}
+	cached, err := cache.Retrieve(ctx)
+	return err == nil && cached.Expired()
 }
 
 // refreshCredentials makes the SDK ask its provider again, although it thinks the credentials valid.
