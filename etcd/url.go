@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"unicode/utf8"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -81,8 +80,6 @@ func parse(u *driver.URL) (clientv3.Config, Options) {
 		u.Mistake("user without a password; use %s://user:password@host", u.Scheme)
 	case u.User == "" && config.Password != "":
 		u.Mistake("password without a user; use %s://user:password@host", u.Scheme)
-	case !utf8.ValidString(u.User) || !utf8.ValidString(config.Password): // the client cannot encode the login
-		u.Mistake("the user or the password is not valid UTF-8; check its percent-encoding, or change it in etcd")
 	}
 	return config, parsePrefix(u)
 }

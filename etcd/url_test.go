@@ -54,14 +54,6 @@ func TestPrefixSpellings(t *testing.T) {
 	}
 }
 
-func TestParse_LoginIsNotUTF8_Invalid(t *testing.T) {
-	for login, want := range map[string]error{"app:caf%E9": lock.ErrInvalid, "caf%E9:secret": lock.ErrInvalid, "caf%C3%A9:caf%C3%A9": nil} {
-		if _, err := keyPrefixOf("etcd://" + login + "@127.0.0.1"); !errors.Is(err, want) {
-			t.Errorf("%s: got %v, want %v", login, err, want)
-		}
-	}
-}
-
 func FuzzURL(f *testing.F) {
 	for _, seed := range []string{"", "/a?prefix=b", "?prefix=/team/", "/%7E", ":1,[::1]/a?leading_slash=x"} {
 		f.Add(seed)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -73,6 +74,25 @@ func TestUsers(t *testing.T) {
 			t.Errorf("%s: the error shows the password: %v", what, err)
 		}
 	}
+}
+
+func TestOpen_OldServerAndPasswordNotUTF8_LogsIn(t *testing.T) {
+	t.Parallel()
+	const password = "caf\xe9"
+	e := testserver.NeedEtcd(t, testserver.EtcdOptions{Own: true, System: true, Args: []string{"--bcrypt-cost=4"}})
+	c, ctx := clientOf(t, e.Addrs()), expect.Context(t)
+	add := &pb.PutRequest{Key: []byte("root"), Value: []byte(password)} // encoded like an AuthUserAddRequest
+	err := c.ActiveConnection().Invoke(ctx, pb.Auth_UserAdd_FullMethodName, add, new(pb.AuthUserAddResponse))
+	if err != nil && strings.Contains(err.Error(), "invalid UTF-8") {
+		t.Skip("this etcd accepts only UTF-8")
+	}
+	must(t, err)
+	_, err = c.UserGrantRole(ctx, "root", "root")
+	must(t, err)
+	_, err = c.AuthEnable(ctx)
+	must(t, err)
+	_, err = openURL(t, login(e, "root", password, "")).TryAcquire(ctx, "n")
+	must(t, err)
 }
 
 // A token of authentication that expired, as simple ones do, is renewed.

@@ -97,7 +97,11 @@ func (l *logins) use(s *serverConn) {
 
 // authenticate logs in. It sends no token, since etcd 3.4 refuses a login with an invalid one.
 func (l *logins) authenticate(ctx context.Context, s *serverConn) (string, error) {
-	res, err := pb.NewAuthClient(s.ClientConn).Authenticate(ctx, &pb.AuthenticateRequest{Name: l.user, Password: l.password})
+	// A PutRequest is encoded like an AuthenticateRequest, whose strings must be UTF-8.
+	// etcd 3.4 allows any bytes in a password.
+	req := &pb.PutRequest{Key: []byte(l.user), Value: []byte(l.password)}
+	res := new(pb.AuthenticateResponse)
+	err := s.Invoke(ctx, pb.Auth_Authenticate_FullMethodName, req, res)
 	if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrAuthNotEnabled) {
 		return "", nil
 	}
