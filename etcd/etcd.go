@@ -101,6 +101,10 @@ func (o *Options) keyPrefix() string {
 // locks. If an endpoint leads to another cluster, the Locker accepts no lock from it, but that
 // cluster gets the client's login, and its errors can fail a try or end a lock early.
 //
+// The client does not refresh its Token. Once the servers reject that, calls fail with
+// [lock.ErrRefused] and held locks are lost. On etcd 3.4 it may also be unable to repeat a login
+// with a password, so use a URL there.
+//
 // The client does not show its TLS settings. If it trusts the system's CAs, call
 // [crypto/x509.SystemCertPool] first: under a CPU limit, loading them can outlast New's timeout.
 func New(ctx context.Context, client *clientv3.Client, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
