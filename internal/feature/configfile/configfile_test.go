@@ -84,6 +84,41 @@ func FuzzExpand_AnyPassword(f *testing.F) {
 	})
 }
 
+func TestParse_MisplacedPassword_ErrorShowsNoCharacter(t *testing.T) {
+	const telltale = "QZJé^`~" // no advice has these
+	characters := append(strings.Split(telltale+telltale+"!*&%@|>#?-:,[]{}<'\"\\ \t\x01", ""), "\xe9", `\x`, `\u`, "!!")
+	const entry = "lockers:\n  a:\n    url: m\n"
+	places := []string{
+		"PW", "%PW\n---\n" + entry, "%TAG PW\n---\n" + entry, entry + "PW", entry + "... PW", entry + "PW: b", entry + "  PW:",
+		entry + "    PW", entry + "    PW: b", entry + "    PW: b\n    PW: b", entry + "    <<: PW", entry + "    ttls: [PW]",
+		entry + "    slots: PW", entry + `    slots: "PW"`, entry + "    slots: 'PW'", entry + "    slots: !PW", entry + "    slots: !!int PW",
+		entry + "    slots: *PW", entry + "    slots: &PW", entry + "    slots: |PW", entry + "    slots: >PW",
+		"lockers: {a: {url: redis://:PW@h}}", `{"lockers": {"a": {"PW": 1}}}`,
+	}
+	ownNumbers := regexp.MustCompile(`line \d+|UTF-8|30s, 5m or 24h`)
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 500 {
+		var password strings.Builder
+		for range 1 + random.IntN(6) {
+			password.WriteString(characters[random.IntN(len(characters))])
+		}
+		for _, place := range places {
+			text := strings.ReplaceAll(place, "PW", password.String())
+			file, err := parse("f", []byte(text))
+			if err == nil {
+				_, err = file.Entry(file.Names[0], envOf(nil))
+			}
+			if err == nil {
+				continue
+			}
+			shown := strings.ContainsAny(ownNumbers.ReplaceAllString(err.Error(), ""), telltale+"0123456789") // also as a character's code
+			if shown || strings.Contains(err.Error(), "invalid YAML") {
+				t.Fatalf("%q: got %v, want a cause, and nothing of the password", text, err)
+			}
+		}
+	}
+}
+
 func FuzzParse_ShowsNoVariable(f *testing.F) {
 	f.Add("x-a: &a {url: 'r://:${P}@h'}\nlockers:\n  a:\n    <<: *a\n    slots: ${P}\n    ttls: ['${N:-${P}}']\n")
 	f.Add(`{"lockers": {"a": {"url": null, "fencing": "${P}", "purpose": "${P}", "ttls": [1, {}]}}}`)
