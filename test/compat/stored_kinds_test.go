@@ -294,7 +294,7 @@ var configEntries = kind{
 		return storedConfig
 	},
 	func(t *testing.T, d *catalog.Deployment, text string) {
-		text = strings.Replace(text, "}$y", "}%24y", 1) // the changelog's step for an unreplaced variable
+		text = strings.Replace(text, "}$y", "}%24y", 1) // the step of docs/upgrading.md for an unreplaced variable
 		c, err := config.Load(placeConfig(t, d, text))
 		must(t, err)
 		set, err := c.Open(bounded(t))

@@ -82,6 +82,9 @@ var formats = []format{
 		{"etcd-new-store", "etcd", newStoreBase, []kind{moveRecord}},
 		{"redis-config", "redis", "", []kind{configEntries}},
 	}},
+	{"6d322eab2d4eeb1ca365376310ddb5636a4e6d65", "", []fixture{ // Postgres' tokens
+		{"postgres", "postgres", "", []kind{postgresToken}},
+	}},
 }
 
 const fixtureDir = "testdata/stored"
