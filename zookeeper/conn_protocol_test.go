@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-zookeeper/zk"
+
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/zookeeper/internal/wire"
@@ -66,7 +68,7 @@ func liar(t *testing.T, greet func() []byte, answer func(xid, op int32) []byte) 
 				if reply = answer(xid, op); reply == nil {
 					body := wire.Packet{}.Text("/interlock")
 					if op == wire.OpGetACL {
-						body = wire.Packet{}.Int(0)
+						body = wire.Packet{}.Int(1, zk.PermAll).Text("world").Text("anyone")
 					}
 					reply = frame(slices.Concat(ints(xid, 0, 1, 0), body, make([]byte, wire.StatSize)))
 				}
@@ -104,6 +106,21 @@ func TestSessionEndsBeforeGreeting(t *testing.T) {
 	l, err := lock.Open(t.Context(), "zookeeper://"+addr+"?tick=200ms")
 	must(t, err)
 	must(t, l.Close())
+}
+
+func TestOpen_LoginCheckGetsNoAnswer_IsUnavailable(t *testing.T) {
+	addr := liar(t, func() []byte { return proper }, func(xid, op int32) []byte {
+		switch op {
+		case wire.OpGetACL: // it does not list the login
+			return frame(append(ints(xid, 0, 1, 0, 0), make([]byte, wire.StatSize)...))
+		case wire.OpMulti:
+			return frame(nil)
+		}
+		return nil
+	})
+	if _, err := lock.Open(t.Context(), "zookeeper://"+addr+"?tick=200ms"); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("got %v, want ErrUnavailable", err)
+	}
 }
 
 // A server greets nobody from a host that has too many connections already.
