@@ -83,7 +83,7 @@ func (s *store) checkSlots(ctx context.Context, master *goredis.Client) error {
 	if s.replicas.required < 0 || s.owned != nil || !s.cluster {
 		return nil
 	}
-	if err := master.ClusterSlots(ctx).Err(); goredis.HasErrorPrefix(err, "NOPERM") {
+	if err := master.ClusterSlots(ctx).Err(); goredis.HasErrorPrefix(err, "NOPERM") { //nolint:staticcheck // the check of the replicas sends this command
 		return &noCheckError{"ask the Cluster for the master's replicas", "+cluster|slots", withoutReplicas, err}
 	}
 	return nil
