@@ -96,7 +96,7 @@ func deployRedisSentinel(t testing.TB, o Options) *Deployment {
 }
 
 func deployRedisCluster(t testing.TB, o Options) *Deployment {
-	options := redisGroupOptions(t, o, "+cluster|slots", "+command", "+asking")
+	options := redisGroupOptions(t, o, "+cluster|slots", "+asking")
 	options.Cluster = true
 	c := testserver.NeedReplicatedRedisCluster(t, 3, options)
 	r := &Redis{Masters: c.Nodes, Replicas: c.Replicas, Options: options}
