@@ -220,7 +220,7 @@ func commitFile(t *testing.T, repo, file, content string) {
 }
 
 // checkDownloads fails if "go mod tidy" needs more modules for a user of Redis locks than for go-redis,
-// x/sys and x/text.
+// x/sys, x/text and the config file's parser.
 func checkDownloads(t *testing.T, repo string) error {
 	dir := emptyModule(t)
 	downloads := func() map[string]bool {
@@ -238,7 +238,7 @@ func checkDownloads(t *testing.T, repo string) error {
 	extra := downloads()
 
 	must(t, os.Remove(filepath.Join(dir, "imports.go")))
-	write(t, filepath.Join(dir, "main.go"), `package main; import (_ "github.com/redis/go-redis/v9"; _ "golang.org/x/sys/unix"; _ "golang.org/x/text/transform")`)
+	write(t, filepath.Join(dir, "main.go"), `package main; import (_ "github.com/redis/go-redis/v9"; _ "golang.org/x/sys/unix"; _ "golang.org/x/text/transform"; _ "go.yaml.in/yaml/v4")`)
 	for name := range downloads() {
 		delete(extra, name)
 	}
