@@ -64,7 +64,7 @@ func (c *ownClient) Close() error {
 // send sends the requests of a call, with the checks of conn_replicas.go.
 func (s *store) send(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) verdict {
 	began := clock.Mono()
-	need := s.checksFor(claims)
+	need := s.replicas.checksFor(claims)
 	checksInCluster := s.masters != nil && need != checks{} // they have no key by which a ClusterClient could route them
 	if s.nodes != nil || checksInCluster {
 		return s.sendToMasters(ctx, claims, need, requests)

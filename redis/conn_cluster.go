@@ -34,7 +34,7 @@ func (s *store) sendToMasters(ctx context.Context, claims []*driver.Claim, need 
 		}
 		own := s.sendTo(ctx, to, claims[0].Op, need, group)
 		if slices.ContainsFunc(group, func(r *redisconn.Request) bool { return r.Val() != nil }) { // else it has only redirected
-			v = verdict{cmp.Or(v.required, own.required), cmp.Or(v.grants, own.grants), v.replicaMissing || own.replicaMissing}
+			v = verdict{cmp.Or(v.required, own.required), cmp.Or(v.writes, own.writes)}
 		}
 		redisconn.Missed(ctx, s.masters, group[0].Err())
 		for addr, redirected := range redisconn.Redirects(addr, group) {

@@ -13,29 +13,14 @@ import (
 // timeoutAfter is how long a request must have gone unanswered for its connection's pool to be replaced.
 const timeoutAfter = 500 * time.Millisecond
 
-// findMaster makes the client look for a new master, and returns how many replicas the Sentinels or
-// the Cluster list. ok is false if they do not answer, and for the Sentinels of a user's client, which
-// go-redis does not show.
-func (s *store) findMaster(ctx context.Context, to target, paused bool) (listed int, ok bool) {
-	if deadline, limited := ctx.Deadline(); limited { // the request itself needs time too
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
-		defer cancel()
-	}
+// findMaster makes the client look for a new master. The Sentinels of a URL have been asked already.
+func (s *store) findMaster(ctx context.Context) {
 	switch {
-	case s.owned != nil && s.owned.sentinels != nil:
-		listed, err := s.owned.sentinels.Replicas(ctx)
-		return listed, err == nil
-	case paused && s.masters != nil:
+	case s.masters != nil:
 		s.masters.ReloadState(ctx)
-	case paused:
+	case s.owned == nil:
 		s.replaceConnections()
-	case s.cluster && to.pool != nil:
-		return redisconn.ClusterReplicas(ctx, to.pool.Client(), to.addr)
-	case s.cluster:
-		return redisconn.ClusterReplicas(ctx, to.client, to.addr)
 	}
-	return 0, false
 }
 
 // replaceConnections acts on a timeout on a user's client. go-redis drops only the connection

@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/redis/internal/replicas"
 )
 
 // The ways to do without a safety check.
@@ -65,16 +66,40 @@ func errNoInfo(checksEviction, checksReplicas bool, err error) error {
 	return &noCheckError{"check whether the server " + strings.Join(checks, " or "), "+info", strings.Join(without, " and "), err}
 }
 
-// checkWait returns an error if a master with the replicas in info needs WAIT, and refuses it.
-func (s *store) checkWait(ctx context.Context, master goredis.UniversalClient, info string) error {
-	needed := s.replicas.required > 0 || s.replicas.required == 0 && redisconn.ParseReplication(info).Attached > 0
-	if !needed {
-		return nil
+// refusesWait reports whether err, the answer to WAIT, makes a master unsafe. A server that lacks
+// the command, and shows no replica, may well have none.
+func refusesWait(found replicas.Info, err error) bool {
+	return redisconn.NotPermitted(err) && (found.Attached != nil || goredis.HasErrorPrefix(err, "NOPERM"))
+}
+
+// checkWait returns an error if a master with these replicas needs WAIT, and refuses it. If INFO hides
+// some, confirmed says how many replicas there are. It is -1 if the server lacks WAIT.
+func (s *store) checkWait(ctx context.Context, master goredis.UniversalClient, found replicas.Info) (confirmed int, _ error) {
+	required, expected := s.replicas.required, 0
+	if found.Hidden > 0 { // WAIT 0 would count only those that have acknowledged already
+		expected = found.Responsive() + found.Hidden
 	}
-	if err := master.Do(ctx, "wait", 0, 0).Err(); redisconn.NotPermitted(err) {
-		return errNoWait(err)
+	if required < 0 || required == 0 && found.Attached == nil && expected == 0 {
+		return 0, nil
 	}
-	return nil
+	confirmed, err := master.Do(ctx, "wait", expected, replicas.WaitTimeout.Milliseconds()).Int()
+	switch {
+	case refusesWait(found, err), required > 0 && redisconn.NotPermitted(err):
+		return 0, errNoWait(err)
+	case err == nil || redisconn.TimedOut(err):
+		return confirmed, nil
+	case redisconn.HungUp(err), redisconn.Answered(err) && !redisconn.Unsent(err):
+		return -1, nil
+	}
+	return expected, nil // the first lock finds out
+}
+
+// rememberReplicas is checkWait for the handshake with the master at addr, which has answered info.
+func (s *store) rememberReplicas(ctx context.Context, master goredis.UniversalClient, addr, info string) error {
+	found := replicas.ParseInfo(info)
+	confirmed, err := s.checkWait(ctx, master, found)
+	s.replicas.master(addr).Remember(found, confirmed)
+	return err
 }
 
 // checkSlots returns an error if a master refuses to list the replicas to a user's ClusterClient, which
@@ -91,10 +116,10 @@ func (s *store) checkSlots(ctx context.Context, master *goredis.Client) error {
 
 // checkSentinels returns an error if the Sentinels of a URL refuse to list the replicas.
 func (s *store) checkSentinels(ctx context.Context) error {
-	if s.replicas.required < 0 || s.owned == nil || s.owned.sentinels == nil {
+	if s.replicas.required < 0 || s.replicas.sentinels == nil {
 		return nil
 	}
-	if _, err := s.owned.sentinels.Replicas(ctx); redisconn.NotPermitted(err) {
+	if err := s.replicas.sentinels.Check(ctx); redisconn.NotPermitted(err) {
 		return &noCheckError{"ask the Sentinels for the master's replicas", "+sentinel|replicas to sentinel_user", withoutReplicas, err}
 	}
 	return nil

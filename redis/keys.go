@@ -39,7 +39,7 @@ func (s *store) retryWithLockKey(ctx context.Context, c *driver.Claim, x *exchan
 	v := s.send(ctx, []*driver.Claim{c}, []*redisconn.Request{&x.Request})
 	switch {
 	case c.Op == driver.Free:
-		handleRelease(c, &x.Request, v)
+		s.handleRelease(c, &x.Request, v)
 	case redisconn.IsEmpty(x.Err()):
 		s.handleHeld(c, e, []any{"", int64(-1), int64(0)})
 	default:

@@ -56,10 +56,13 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/storekit/warmup"
+	"github.com/interlock-go/lock/redis/internal/replicas"
 )
 
 // Options are the settings for [New]. The zero value is ready to use.
@@ -74,8 +77,11 @@ type Options struct {
 	// Even if it is 0, a new lock, a ticket, a job record, a longer TTL and a long MinHold wait for all
 	// replicas. One that keeps taking over 100 ms for half a second is left out, for a second at first
 	// and then for up to a minute. So are all but the fastest while requests take over 25 ms. With
-	// Sentinels or a Cluster, those writes also pause for up to 3 s when a replica leaves its master,
-	// because it may be the new one. If Replicas is -1, which a URL spells replicas=0, nothing waits.
+	// Sentinels or a Cluster, those writes also pause while a replica may have replaced its master.
+	// If Replicas is -1, which a URL spells replicas=0, nothing waits.
+	//
+	// If the server's INFO hides its replicas, New waits up to 200 ms to learn whether there are any.
+	// If there are none, so does one lock a minute.
 	Replicas int
 
 	// ReplicaTimeout is how long to wait for those that Replicas requires, in whole milliseconds;
@@ -132,7 +138,8 @@ func (o *Options) check() error {
 // lost if the pool is disabled or exhausted (PipelinePoolSize), or if go-redis cannot reconnect.
 // Set ConnMaxLifetime to follow a host name that moves. With Sentinels, keep ReadTimeout and
 // MaxRetries low, because a dead Sentinel delays each renewal. The Locker cannot ask your client's
-// Sentinels for the replicas, so it does not notice a failover that has begun before New.
+// Sentinels. So new locks pause for 3 s whenever a replica leaves, and can get a second holder
+// if its promotion takes longer, or if the Locker has never seen it.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
 // client, for a client that spreads keys over independent servers (a Ring or a MultiDBClient)
@@ -140,7 +147,7 @@ func (o *Options) check() error {
 // keys, and a member of a Cluster behind a plain Client; [lock.ErrRefused] for a user who lacks a
 // right; and [lock.ErrUnavailable] if the server does not answer.
 func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ...lock.SetupOption) (lock.Locker, error) {
-	s, err := NewBackend(ctx, client, o)
+	s, err := NewBackend(warmup.With(ctx, opts), client, o)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +181,10 @@ func newStore(ctx context.Context, client goredis.UniversalClient, o Options, ow
 	keyspace := redisconn.Keyspace{Prefix: o.Prefix, Raw: o.RawKeys}
 	s := &store{
 		client: client, keyspace: keyspace, channels: keyspace.Internal() + "wake:",
-		replicas: replicas{required: o.Replicas, timeout: o.ReplicaTimeout}, owned: owned,
+		replicas: replication{required: o.Replicas, timeout: o.ReplicaTimeout, log: contract.ChooseLogger(ctx, nil)}, owned: owned,
+	}
+	if owned != nil && owned.sentinels != nil {
+		s.replicas.sentinels = replicas.NewSentinels(owned.sentinels)
 	}
 	if owned == nil {
 		if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {

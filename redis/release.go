@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"slices"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/clock"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
@@ -45,7 +47,7 @@ func (s *store) listeners() any {
 // handleRelease turns the reply of releaseScript into the claim's answer. While an unanswered Take
 // may still arrive, or a new master may have the lock, the claim is Held and not Gone, so that package
 // lock repeats the Free.
-func handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) {
+func (s *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) {
 	if r.Err() != nil {
 		c.Err = classifyError(r.Err())
 		return
@@ -55,6 +57,8 @@ func handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) {
 		c.Err = errShortReply
 		return
 	}
+	e := c.Data.(*claimState)
+	isRepeated := e.released.Load() != nil
 	wasHolder := reply >= 0
 	lateMillis := reply // for how long an unanswered Take may still arrive
 	if !wasHolder {
@@ -65,17 +69,49 @@ func handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) {
 	case lateMillis > 0:
 		c.State = driver.Held
 		c.Again = cleanupDelay(time.Duration(lateMillis) * time.Millisecond)
-	case wasHolder && v.of(c) != nil:
+	case (wasHolder || isRepeated) && v.of(c) != nil:
 		c.Err = v.of(c)
 	case wasHolder && c.Keep > 0:
 		c.State = driver.Granted
 		c.Left = c.Keep
-	case v.replicaMissing && c.Keep == 0 && !c.Data.(*claimState).releasedAgain.Swap(true):
+	case !isRepeated && c.Keep == 0 && s.mayFailOver(c.Name):
+		e.released.Store(&release{sent: c.Sent.Mono(), answered: clock.Mono()})
 		c.State = driver.Held
-		c.Again = pauseFor
+		c.Again = confirmWithin
 	default:
 		c.State = driver.Gone
 	}
+}
+
+// confirmWithin is how long a release waits for a later write to confirm it.
+const confirmWithin = 100 * time.Millisecond
+
+// release is a Free that the master has answered, with its times by clock.Mono.
+type release struct{ sent, answered time.Duration }
+
+// mayFailOver reports whether the client might reach a new master for name that lacks a release.
+func (s *store) mayFailOver(name string) bool {
+	return s.replicas.failsOver && s.replicas.required >= 0 && s.replicas.master(s.ServerOf(name)).HasReplicas()
+}
+
+// skipConfirmedReleases answers each repeated Free whose release the replicas have. It returns the
+// other claims.
+func (s *store) skipConfirmedReleases(claims []*driver.Claim) []*driver.Claim {
+	isConfirmed := func(c *driver.Claim) bool {
+		if c.Op != driver.Free {
+			return false
+		}
+		r := c.Data.(*claimState).released.Load()
+		if r == nil || !s.replicas.master(s.ServerOf(c.Name)).Confirms(r.sent, r.answered) {
+			return false
+		}
+		c.State = driver.Gone
+		return true
+	}
+	if !slices.ContainsFunc(claims, isConfirmed) {
+		return claims
+	}
+	return slices.DeleteFunc(slices.Clone(claims), isConfirmed)
 }
 
 // cleanupDelay returns the pause before the next Free of a claim whose Take may still arrive within

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"net"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -30,21 +30,43 @@ type Sentinels struct {
 	name   string   // of the master
 
 	options goredis.Options // for a Sentinel
+	server  goredis.Options // for any other server
 
 	mu     sync.Mutex
-	master string          // its address
-	dialed map[string]bool // the Dialer's names for that address
+	master Master
+	dialed map[string]bool // the Dialer's names for its address
 
-	// For Replicas, also under mu.
-	order    []string                   // in which the Sentinels are asked
-	clients  map[string]*goredis.Client // by address; nil after Close
-	askAfter time.Time
+	// For Poll, also under mu.
+	preferred  string
+	clients    map[string]*goredis.Client // by address; nil after Close
+	othersIdle *time.Timer
+	hidesState atomic.Bool // the user may not call SENTINEL MASTER
+}
+
+// Master is the server that the client sends to, until its next switch.
+type Master struct {
+	Addr     string
+	switches int
+}
+
+// Master returns the present one.
+func (s *Sentinels) Master() Master {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.master
+}
+
+// InfoOf is [InfoOf] for a server that the Sentinels watch.
+func (s *Sentinels) InfoOf(ctx context.Context, addr string) (string, error) {
+	return InfoOf(ctx, &s.server, addr)
 }
 
 // OpenSentinels is OpenDialer for Sentinels. It also returns their client, with options from a.Options.
 func (a *Access) OpenSentinels(o *goredis.UniversalOptions, timeout time.Duration) (*Sentinels, *dialer.Dialer) {
-	s := &Sentinels{dial: o.Dialer, addrs: o.Addrs, name: o.MasterName, options: *o.Simple()}
-	s.order, s.clients = slices.Clone(o.Addrs), make(map[string]*goredis.Client)
+	s := &Sentinels{dial: o.Dialer, addrs: o.Addrs, name: o.MasterName, options: *o.Simple(), server: *o.Simple()}
+	s.preferred = o.Addrs[0]
+	s.clients = make(map[string]*goredis.Client)
+	s.othersIdle = time.AfterFunc(keepOthersFor, s.closeOthers)
 	s.options.DB, s.options.Username, s.options.Password = 0, o.SentinelUsername, o.SentinelPassword
 	s.dialer = a.openDialer(timeout, s.probe)
 	failover, plain := o.Failover(), o.Simple()
@@ -73,6 +95,7 @@ func (s *Sentinels) Close() error {
 	s.mu.Lock()
 	clients := s.clients
 	s.clients = nil
+	s.othersIdle.Stop()
 	s.mu.Unlock()
 	errs := []error{s.Client.Close(), s.finder.Close()}
 	for _, client := range clients {
@@ -99,14 +122,14 @@ func (s *Sentinels) dialMaster(ctx context.Context, _, _ string) (net.Conn, erro
 
 func (s *Sentinels) dialForFinder(ctx context.Context, network, addr string) (net.Conn, error) {
 	if network == masterNetwork {
-		s.setMaster(addr)
+		s.SetMaster(addr)
 	}
 	conn, err := s.dial(ctx, "tcp", addr)
 	switch {
 	case err != nil:
 		return nil, err
 	case network != masterNetwork:
-		return &sentinelConn{Conn: conn, sentinels: s, addr: addr}, nil
+		return &sentinelConn{Conn: conn, sentinels: s}, nil
 	case !s.adopt(conn, addr):
 		_ = conn.Close()
 		return nil, errors.New("the Sentinels have just named another master")
@@ -119,22 +142,23 @@ func (s *Sentinels) adopt(conn net.Conn, addr string) bool {
 	_, name := dialer.Origin(conn)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if addr == s.master {
+	if addr == s.master.Addr {
 		s.dialed[name] = true
 	}
-	return addr == s.master
+	return addr == s.master.Addr
 }
 
-// setMaster closes the connections to a former master, even if the new one cannot be reached: the
+// SetMaster closes the connections to a former master, even if the new one cannot be reached: the
 // former may still accept writes.
-func (s *Sentinels) setMaster(addr string) {
+func (s *Sentinels) SetMaster(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if addr != s.master {
+	if addr != s.master.Addr {
 		for name := range s.dialed {
 			s.dialer.Disconnect(name)
 		}
-		s.master, s.dialed = addr, make(map[string]bool)
+		s.master = Master{addr, s.master.switches + 1}
+		s.dialed = make(map[string]bool)
 	}
 }
 
@@ -149,19 +173,15 @@ const maxSwitchMessage = 1 << 10
 type sentinelConn struct {
 	net.Conn
 	sentinels *Sentinels
-	addr      string
 	tail      string // may be the start of an announcement
 }
 
 func (c *sentinelConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n > 0 {
-		c.sentinels.askFirst(c.addr)
-	}
 	text := c.tail + string(p[:n])
 	for _, m := range switchMessage.FindAllStringSubmatch(text, -1) {
 		if m[1] == c.sentinels.name {
-			c.sentinels.setMaster(net.JoinHostPort(m[2], m[3]))
+			c.sentinels.SetMaster(net.JoinHostPort(m[2], m[3]))
 		}
 		_, text, _ = strings.Cut(text, m[0])
 	}

@@ -1,0 +1,84 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// probeTimeout bounds the dial, the login and the INFO of a probe.
+const probeTimeout = 400 * time.Millisecond
+
+// InfoOf returns the answer of the server at addr to INFO replication. It obeys ctx.
+type InfoOf func(ctx context.Context, addr string) (string, error)
+
+// finding is what a replica says of itself.
+type finding int
+
+const (
+	unclear  finding = iota // it does not answer, or is a master with another history
+	harmless                // it is down, is starting, has long been detached, or is the former master
+	attached                // by another address, or by now; or it is the master itself
+	justLeft                // it has just lost its link, or still follows the former master
+	tookOver                // it has replaced the master
+)
+
+// probe asks the servers at addrs, in parallel, what they are to master.
+func probe(ctx context.Context, infoOf InfoOf, addrs []string, master *Info) []finding {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	findings := make([]finding, len(addrs))
+	var all sync.WaitGroup
+	for i, addr := range addrs {
+		all.Go(func() {
+			switch text, err := infoOf(ctx, addr); {
+			case err == nil:
+				findings[i] = relation(ParseInfo(text), master)
+			case isRefused(err):
+				findings[i] = harmless
+			}
+		})
+	}
+	all.Wait()
+	return findings
+}
+
+func relation(server Info, master *Info) finding {
+	if server.IsReplica {
+		switch {
+		case server.linkUp && server.ID == master.ID:
+			return attached
+		case server.lostLink, server.linkUp && master.follows(server.ID):
+			return justLeft
+		}
+		return harmless
+	}
+	switch {
+	case server.follows(master.ID):
+		return tookOver
+	case master.follows(server.ID):
+		return harmless
+	case server.ID == master.ID && master.ID != "":
+		return attached
+	}
+	return unclear
+}
+
+func isRefused(err error) bool {
+	const onWindows = syscall.Errno(10061)
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, onWindows)
+}
+
+// suspect returns the suspect at addr, if f makes it one. likely decides if f is unclear.
+func (f finding) suspect(addr string, likely bool) (_ suspect, ok bool) {
+	switch f {
+	case tookOver:
+		return suspect{addr, isMaster}, true
+	case justLeft:
+		return suspect{addr, detached}, true
+	default:
+		return suspect{addr, silent}, f == unclear && likely
+	}
+}

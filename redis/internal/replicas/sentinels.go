@@ -1,0 +1,128 @@
+package replicas
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
+)
+
+const (
+	// askTimeout is how long the Sentinels may take to answer.
+	askTimeout = redisconn.SentinelTimeout
+	// briefTimeout replaces askTimeout where a probe can stand in for a Sentinel that is late.
+	briefTimeout = 100 * time.Millisecond
+	// silentFor is how long briefTimeout applies to all Sentinels once none has answered.
+	silentFor = 10 * time.Second
+)
+
+var errNoSentinel = errors.New("no Sentinel has answered")
+
+// Sentinels asks the Sentinels of a URL.
+type Sentinels struct {
+	conn *redisconn.Sentinels
+
+	mu       sync.Mutex
+	last     views     // the latest answers, for when there are none
+	silentAt time.Time // when none answered within askTimeout
+}
+
+// NewSentinels returns the Sentinels that conn leads to.
+func NewSentinels(conn *redisconn.Sentinels) *Sentinels { return &Sentinels{conn: conn} }
+
+// Check returns an error unless a Sentinel answers what Ask asks.
+func (s *Sentinels) Check(ctx context.Context) error {
+	got, err := s.collect(ctx, func(views) bool { return true }, func(views) bool { return false })
+	if got != nil {
+		return nil
+	}
+	return cmp.Or(err, errNoSentinel)
+}
+
+// Ask is the Ask for the master at addr. If no Sentinel names it, Ask closes the connections to it.
+func (s *Sentinels) Ask(ctx context.Context, q Question, addr string) Answer {
+	enough := func(v views) bool { return v.settle(q, addr) }
+	mayProbe := func(v views) bool { return !q.paused && v.name(addr) }
+	got, _ := s.collect(ctx, enough, mayProbe)
+	if replica, ok := got.replacement(&q.found, addr); ok {
+		if !got.name(addr) {
+			s.conn.SetMaster(replica)
+		}
+		return Answer{suspects: []suspect{{replica, promoted}}, absent: true}
+	}
+	heard := got.heard()
+	if got == nil {
+		s.mu.Lock()
+		got = s.last
+		s.mu.Unlock()
+	}
+	a := weighDoubts(ctx, &q.found, got.doubts(q, addr, heard), s.conn.InfoOf)
+	if got == nil {
+		a.suspects = append(a.suspects, suspect{evidence: noSentinel})
+	}
+	return a
+}
+
+// collect asks one Sentinel, and the others unless it answers promptly and that is enough. It returns
+// when the answers are enough, or after briefTimeout if they are usable, or after askTimeout.
+func (s *Sentinels) collect(ctx context.Context, enough, usable func(views) bool) (got views, err error) {
+	s.mu.Lock()
+	wereSilent := time.Since(s.silentAt) < silentFor
+	s.mu.Unlock()
+	began := time.Now()
+	poll := s.conn.Poll()
+	if wereSilent {
+		poll.AskOthers(nil)
+	}
+	for !poll.Done() && ctx.Err() == nil && time.Since(began) < askTimeout {
+		v, ok := poll.Next(ctx, min(briefTimeout, askTimeout-time.Since(began)))
+		if ok && v.Err != nil {
+			err = errors.Join(err, v.Err)
+		} else if ok {
+			got = append(got, v)
+			if poll.Prefer(v); enough(got) {
+				break
+			}
+		}
+		askedAll := !poll.AskOthers(v.Peers)
+		if !ok && askedAll && (usable(got) || wereSilent && got == nil) {
+			break
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if got != nil {
+		s.last, s.silentAt = got, time.Time{}
+	} else if time.Since(began) >= askTimeout {
+		s.silentAt = time.Now()
+	}
+	return got, err
+}
+
+// weighDoubts asks the replicas about which the Sentinels leave a doubt.
+func weighDoubts(ctx context.Context, master *Info, doubts map[string]doubt, infoOf InfoOf) (a Answer) {
+	var addrs []string
+	for _, addr := range slices.Sorted(maps.Keys(doubts)) {
+		if doubts[addr].needsProbe {
+			addrs = append(addrs, addr)
+		} else {
+			a.absent = true
+		}
+	}
+	for i, f := range probe(ctx, infoOf, addrs, master) {
+		d := doubts[addrs[i]]
+		if f == tookOver && d.notPromoted { // the Sentinels will make it a replica again
+			f = justLeft
+		}
+		if s, ok := f.suspect(addrs[i], d.likely); ok {
+			a.suspects = append(a.suspects, s)
+		}
+		a.absent = a.absent || f != attached
+	}
+	return a
+}
