@@ -27,9 +27,9 @@ const (
 	clockInterval = time.Minute
 )
 
-// Loop runs fn once in each period of schedule, which is [Every] or [Schedule]. Call it on every host.
-// It calls [Do] with opts, and begins with the current period. So a job that is due runs at once,
-// unless [StartWithin] has passed.
+// Loop runs fn once in each period of schedule, which is [Every], [Cron] or [Schedule]. Call it on every
+// host. It calls [Do] with opts, and begins with the current period. So a job that is due runs at
+// once, unless [StartWithin] has passed.
 //
 // If fn fails, or its host dies, another host takes over. A host tries again after pauses that grow
 // from a second to five minutes, until the next period begins. It waits for the lock for as long,
@@ -50,7 +50,7 @@ func Loop(ctx context.Context, l lock.Locker, name string, schedule lock.Option,
 		return fmt.Errorf("once %.64q: %w", name, err)
 	}
 	if ctx == nil || fn == nil || j.Schedule == nil {
-		return fmt.Errorf("once %.64q: %w: Loop needs a Context, a function, and once.Every or once.Schedule", name, lock.ErrInvalid)
+		return fmt.Errorf("once %.64q: %w: Loop needs a Context, a function, and once.Every, once.Cron or once.Schedule", name, lock.ErrInvalid)
 	}
 	lp := loop{locker: l, name: name, fn: fn, opts: opts, open: private.UntilClose(l)}
 	for ctx.Err() == nil {

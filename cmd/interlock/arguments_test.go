@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/interlock-go/lock/cmd/interlock/internal/period"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/internal/feature/period"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 

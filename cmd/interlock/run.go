@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
-	"github.com/interlock-go/lock/cmd/interlock/internal/period"
 	"github.com/interlock-go/lock/config"
+	"github.com/interlock-go/lock/internal/feature/period"
 )
 
 const runLong = `Run acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
@@ -30,6 +30,8 @@ Losing any lock stops COMMAND. LOCK_NAME and LOCK_TOKEN are those of NAME.
 
 Periods of 1d begin at midnight UTC, and those of 1w on Monday. An expression has five
 fields or is a word such as @daily, and may use L, W and #. Name its zone in CRON_TZ=.
+If it restricts both the day and the weekday, a date must match either, or both if & follows
+the weekday. One that cron and Kubernetes read differently, such as '0 3 */2 * 1', is refused.
 After --rerun of an old period, LOCK_PREVIOUS may be later than LOCK_PERIOD.
 
 After an edit of PERIOD, the last success stands for the nearest period, so the job does

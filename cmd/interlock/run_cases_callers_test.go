@@ -22,9 +22,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
-	"github.com/interlock-go/lock/cmd/interlock/internal/period"
 	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/feature/period"
 	"github.com/interlock-go/lock/internal/harness/child"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/once"
@@ -70,6 +70,11 @@ func (p *casePlay) callLibrary(ctx context.Context) {
 		schedule = once.Every(every)
 	}
 	p.callOnce(ctx, caseTime(p.c.scheduled), schedule)
+}
+
+// callCron gives package once the text of --once-per.
+func (p *casePlay) callCron(ctx context.Context) {
+	p.callOnce(ctx, caseTime(p.c.scheduled), once.Cron(p.c.per))
 }
 
 // callWithoutSchedule gives package once only the period's time.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/cmd/interlock/internal/period"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/feature/period"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/memory"
@@ -35,6 +35,11 @@ func TestJobCases_LibraryAndCommand(t *testing.T) {
 			ofCommand := cmp.Or(c.command, c.want)
 			library := playCase(t, c, "library", (*casePlay).callLibrary)
 			library.check(t, c.want)
+			ofCron := c.want
+			if c.scheduled != "" && ofCommand.ran != "" { // once.Cron takes it as --scheduled does
+				ofCron = ofCommand
+			}
+			playCase(t, c, "library with Cron", (*casePlay).callCron).check(t, ofCron)
 			command := playCase(t, c, "command with --json", (*casePlay).callJSON)
 			command.check(t, ofCommand)
 			playCase(t, c, "command", (*casePlay).callQuiet).checkQuiet(t, ofCommand)

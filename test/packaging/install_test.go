@@ -219,9 +219,20 @@ func commitFile(t *testing.T, repo, file, content string) {
 	run(t, repo, "git", "commit", "-m", "Write "+file)
 }
 
-// checkDownloads fails if "go mod tidy" needs more modules for a user of Redis locks than for go-redis,
-// x/sys, x/text and the config file's parser.
-func checkDownloads(t *testing.T, repo string) error {
+// What "go mod tidy" may download for the users of some packages.
+var (
+	// storeImports are those of a program that takes locks on Redis.
+	storeImports = []string{"redis", "redlock", "fence/redisfence", "fence/httpfence", "leader", "locktest", "evaluate"}
+	storeNeeds   = []string{"github.com/redis/go-redis/v9", "golang.org/x/sys/unix", "golang.org/x/text/transform", "go.yaml.in/yaml/v4"}
+
+	// jobImports import package once, or their tests do.
+	jobImports = slices.Concat(storeImports, []string{"once", "config", "migrate"})
+	jobNeeds   = slices.Concat(storeNeeds, []string{"github.com/netresearch/go-cron"})
+)
+
+// checkDownloads fails if "go mod tidy" needs more modules for a user of these packages of Interlock
+// than for the packages in needs.
+func checkDownloads(t *testing.T, repo string, imports, needs []string) error {
 	dir := emptyModule(t)
 	downloads := func() map[string]bool {
 		run(t, dir, "go", "mod", "tidy")
@@ -234,11 +245,11 @@ func checkDownloads(t *testing.T, repo string) error {
 		return modules
 	}
 	checkout.UseClone(t, dir, repo)
-	addJob(t, dir, "redis", "redlock", "fence/redisfence", "fence/httpfence", "config", "leader", "locktest", "evaluate", "migrate")
+	addJob(t, dir, imports...)
 	extra := downloads()
 
 	must(t, os.Remove(filepath.Join(dir, "imports.go")))
-	write(t, filepath.Join(dir, "main.go"), `package main; import (_ "github.com/redis/go-redis/v9"; _ "golang.org/x/sys/unix"; _ "golang.org/x/text/transform"; _ "go.yaml.in/yaml/v4")`)
+	write(t, filepath.Join(dir, "main.go"), `package main; import (_ "`+strings.Join(needs, `"; _ "`)+`")`)
 	for name := range downloads() {
 		delete(extra, name)
 	}
@@ -249,10 +260,11 @@ func checkDownloads(t *testing.T, repo string) error {
 }
 
 func TestRedisUserDownloads(t *testing.T) {
-	must(t, checkDownloads(t, checkout.Root(t)))
+	must(t, checkDownloads(t, checkout.Root(t), storeImports, storeNeeds))
+	must(t, checkDownloads(t, checkout.Root(t), jobImports, jobNeeds))
 	t.Run("planted", func(t *testing.T) {
 		repo := clone(t)
 		write(t, filepath.Join(repo, "redis/planted_test.go"), `package redis; import _ "github.com/jackc/pgx/v5"`)
-		caught(t, checkDownloads(t, repo), "github.com/jackc/pgx/v5")
+		caught(t, checkDownloads(t, repo, storeImports, storeNeeds), "github.com/jackc/pgx/v5")
 	})
 }

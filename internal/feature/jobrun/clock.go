@@ -22,7 +22,7 @@ func (j Job) isClockReading() bool {
 	finerThan := func(unit time.Duration) bool { return !t.Truncate(unit).Equal(t) }
 	age := j.Started.Sub(t)
 	if age.Abs() < nearNow {
-		return finerThan(time.Second) || j.Schedule != nil && finerThan(zoneUnit)
+		return finerThan(time.Second) || j.Schedule != nil && !j.RoundDown && finerThan(zoneUnit)
 	}
 	// Add keeps the monotonic reading of time.Now, but UTC, In and AddDate drop it. What remains
 	// then is the clock's nanoseconds, at a whole number of minutes from now.

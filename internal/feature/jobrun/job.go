@@ -45,6 +45,7 @@ type Job struct {
 
 	Schedule    Schedule      // nil if it is unknown
 	Scheduled   time.Time     // the period; if zero, that of Started
+	RoundDown   bool          // Scheduled is any time in the period
 	Started     time.Time     // when the scheduler started the job
 	StartWithin time.Duration // of the period's beginning; 0 for no deadline
 
@@ -73,6 +74,9 @@ func (j Job) Begin(ctx context.Context) (*Attempt, error) {
 	period, err := j.check()
 	if err != nil {
 		return nil, fmt.Errorf("once %.64q: %w", j.Name, err)
+	}
+	if j.RoundDown && !j.Scheduled.IsZero() {
+		j.Scheduled = period
 	}
 	a := &Attempt{Period: period, job: j}
 	a.checkTime()
@@ -115,8 +119,11 @@ func (j Job) check() (time.Time, error) {
 		}
 	}
 	period := j.Scheduled
-	if period.IsZero() && j.Schedule != nil {
-		period = j.Schedule.Latest(j.Started)
+	if j.Schedule != nil && (period.IsZero() || j.RoundDown) {
+		if period.IsZero() {
+			period = j.Started
+		}
+		period = j.Schedule.Latest(period)
 		if !j.Schedule.Has(period) {
 			return period, fmt.Errorf("%w: the schedule has no current period: it needs fixed times, and one in the past", lock.ErrInvalid)
 		}
@@ -126,7 +133,7 @@ func (j Job) check() (time.Time, error) {
 	}
 	if j.isClockReading() {
 		return period, fmt.Errorf("%w: the scheduled time %s is a reading of this host's clock, so every host would run the job: "+
-			"pass the start of the period, such as time.Now().Truncate(time.Hour), or the zero Time with once.Every or once.Schedule", lock.ErrInvalid, Format(period))
+			"pass the start of the period, such as time.Now().Truncate(time.Hour), or the zero Time with a schedule such as once.Every", lock.ErrInvalid, Format(j.Scheduled))
 	}
 	return wholeMillis(period), nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,7 +50,10 @@ func Parse(s string, now time.Time) (Period, error) {
 		return Period{}, err
 	}
 	p.wall = wall
-	p.fixed = !strings.EqualFold(fields[0], "@hourly") && (len(fields) == 1 || fields[0][0] != '*' && fields[1][0] != '*')
+	p.fixed = !strings.EqualFold(fields[0], "@hourly") && (len(fields) == 1 || fields[minuteField][0] != '*' && fields[hourField][0] != '*')
+	if err := p.checkAmbiguity(fields, now); err != nil {
+		return Period{}, err
+	}
 	if p.wall.Minute == 0 || p.wall.Hour == 0 || p.Next(now).IsZero() { // Searching for an empty list takes seconds.
 		return Period{}, errors.New("the cron expression matches no date")
 	}
@@ -63,12 +67,9 @@ func Parse(s string, now time.Time) (Period, error) {
 // sameInZoneOf reports whether the expression means the same times in the zone of now as in
 // UTC, all year. That is so if the zone is UTC, and for expressions such as */5 * * * *.
 func (p *Period) sameInZoneOf(now time.Time) bool {
-	const star = 1 << 63 // how the library marks a wildcard
-	all := func(field uint64, from, to int) bool { return field&^star == 1<<(to+1)-1<<from }
 	w := p.wall
-	hourly := !p.fixed && all(w.Hour, 0, 23) && all(w.Dom, 1, 31) && all(w.Month, 1, 12) && all(w.Dow, 0, 6)
-	for week := range 53 {
-		offset := offsetAt(now.AddDate(0, 0, 7*week))
+	hourly := !p.fixed && hasAll(w.Hour, 0, 23) && hasAll(w.Dom, 1, 31) && hasAll(w.Month, 1, 12) && hasAll(w.Dow, 0, 6)
+	for _, offset := range offsetsInYear(now) {
 		if offset != 0 && !hourly {
 			return false
 		}
@@ -80,6 +81,14 @@ func (p *Period) sameInZoneOf(now time.Time) bool {
 		}
 	}
 	return true
+}
+
+// offsetsInYear returns the successive offsets of the zone of t, in the year from t on.
+func offsetsInYear(t time.Time) (offsets []time.Duration) {
+	for week := range 53 {
+		offsets = append(offsets, offsetAt(t.AddDate(0, 0, 7*week)))
+	}
+	return slices.Compact(offsets)
 }
 
 var bareNumber = regexp.MustCompile(`^\d*\.?\d+$`)

@@ -1,9 +1,11 @@
-// Package period reads the schedules, times and durations in flags.
+// Package period reads the schedules of once.Cron and --once-per, and the times and durations in
+// the command's flags.
 //
 //   - All hosts must agree on when a period begins. So a duration counts from a fixed time, and
 //     a cron expression is in UTC unless it names a zone. Without one, it is refused on a host
 //     whose own zone would give other times.
 //   - Periods begin when a cron daemon starts the job, also where the clock changes.
+//   - An expression that cron and Kubernetes read differently is refused: see ambiguous.go.
 //   - An error says what to write instead.
 //
 // Package jobrun decides whether a period runs.
@@ -11,7 +13,7 @@ package period
 
 import (
 	"time"
-	_ "time/tzdata" // The image has no zoneinfo.
+	_ "time/tzdata" // A scratch container, such as the command's image, has no zoneinfo.
 
 	cron "github.com/netresearch/go-cron"
 
@@ -22,7 +24,7 @@ import (
 // given weekday, comes at least every 40 years.
 const searchYears = 50
 
-// Period is the value of --once-per: a duration or a cron expression.
+// Period is the value of once.Cron and --once-per: a duration or a cron expression.
 type Period struct {
 	text  string
 	every time.Duration // 0 for a cron expression

@@ -38,7 +38,7 @@ func TestPeriod_WrongCron_SaysWhatToWrite(t *testing.T) {
 	for says, texts := range map[string][]string{
 		"the minute field":   {"60 * * * *", "*/0 * * * *", "L * * * *", "1-2-3 * * * *", "-1 * * * *", "99999999999999999999 * * * *"},
 		"the hour field":     {"0 24 * * *", "0 2am * * *", "0 H * * *"},
-		"the day field":      {"0 0 0 * *", "0 0 W * *", "0 0 32W * *", "0 0 5L * *", "0 0 mon * *"},
+		"the day field":      {"0 0 0 * *", "0 0 W * *", "0 0 32W * *", "0 0 5L * *", "0 0 mon * *", "0 0 1& * 1"},
 		"the month field":    {"0 0 1 13 *", "0 0 1 Sunday *", "0 0 1 junk *"},
 		"the weekday field":  {"0 0 * * L", "0 0 * * 5#6", "0 0 * * Mon..Fri", "0 0 * * month", "0 0 * * #"},
 		"write the earliest": {"H * * * *", "H(0-29)/10 * * * *", "0~30 * * * *", "0 ~ * * *"},

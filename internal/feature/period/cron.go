@@ -10,10 +10,27 @@ import (
 	cron "github.com/netresearch/go-cron"
 )
 
-// cronParser reads the five fields as Vixie cron does, and also L, W and #. Its errors speak of
-// its own options, so users never see them.
-var cronParser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
-	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.DomL | cron.DomW | cron.DowNth | cron.DowLast).WithMaxSearchYears(searchYears)
+// cronSyntax is five fields, and also L, W and #. The library's errors speak of its own options,
+// so users never see them.
+const cronSyntax = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom | cron.LenientSteps | cron.Extended
+
+// star is how the library marks a wildcard among the bits of a field.
+const star = 1 << 63
+
+// hasAll reports whether a field has every value of its range.
+func hasAll(field uint64, from, to int) bool { return field&^star == 1<<(to+1)-1<<from }
+
+// bothDays after the weekday field selects the dates that match both the day and the weekday.
+const bothDays = "&"
+
+// The positions of the fields.
+const (
+	minuteField = iota
+	hourField
+	dayField
+	_
+	weekdayField
+)
 
 var cronFields = [...]struct{ name, expected, words string }{
 	{"minute", "0 to 59, as in 30, 10-20 or */5", ""},
@@ -43,17 +60,10 @@ var (
 
 // parseCron reads an expression without its time zone.
 func parseCron(fields []string) (*cron.SpecSchedule, error) {
-	spec := strings.ToLower(strings.Join(fields, " "))
-	if len(fields) == len(cronFields) {
-		normal := make([]string, len(fields))
-		for i, field := range fields {
-			normal[i] = normalField(i, field)
-		}
-		spec = strings.Join(normal, " ")
-	}
-	if wall := wallSchedule(spec); wall != nil {
+	if wall := wallSchedule(fields, 0); wall != nil {
 		return wall, nil
 	}
+	spec := strings.ToLower(strings.Join(fields, " "))
 	const fiveFields = "a cron expression has 5 fields (minute, hour, day, month, weekday) inside one pair of quotes"
 	switch instead := calendarWords[strings.TrimPrefix(spec, "@")]; {
 	case instead != "":
@@ -61,7 +71,7 @@ func parseCron(fields []string) (*cron.SpecSchedule, error) {
 	case strings.HasPrefix(spec, "@every"):
 		return nil, errors.New("@every counts from a scheduler's start, which differs between hosts: give the duration alone, such as 90m")
 	case spec == "@reboot", spec == "@manual":
-		return nil, fmt.Errorf("%s has no periods: omit --once-per", spec)
+		return nil, fmt.Errorf("%s has no periods: take a plain lock, without --once-per or once.Cron", spec)
 	case strings.HasPrefix(spec, "@"):
 		return nil, fmt.Errorf("unknown schedule %q: expected @hourly, @daily, @weekly, @monthly or @yearly, with nothing after it", spec)
 	case strings.Contains(spec, ":"):
@@ -75,9 +85,23 @@ func parseCron(fields []string) (*cron.SpecSchedule, error) {
 	return nil, fieldMistake(fields)
 }
 
-// wallSchedule returns nil if spec is invalid, or has no scheduled times.
-func wallSchedule(spec string) *cron.SpecSchedule {
-	schedule, _ := cronParser.Parse("TZ=UTC " + spec)
+// wallSchedule returns nil if the fields are invalid, or have no scheduled times. options are
+// added to cronSyntax.
+func wallSchedule(fields []string, options cron.ParseOption) *cron.SpecSchedule {
+	options |= cronSyntax
+	spec := strings.ToLower(strings.Join(fields, " "))
+	if len(fields) == len(cronFields) {
+		normal := make([]string, len(fields))
+		for i, field := range fields {
+			normal[i] = normalField(i, field)
+		}
+		spec = strings.Join(normal, " ")
+		if rest, ok := strings.CutSuffix(spec, bothDays); ok {
+			spec = rest
+			options &^= cron.DowOrDom
+		}
+	}
+	schedule, _ := cron.MustNewParser(options).WithMaxSearchYears(searchYears).Parse("TZ=UTC " + spec)
 	wall, _ := schedule.(*cron.SpecSchedule)
 	return wall
 }
@@ -97,9 +121,9 @@ func normalField(i int, field string) string {
 func fieldMistake(fields []string) error {
 	for i, f := range cronFields {
 		alone := slices.Repeat([]string{"*"}, len(cronFields))
-		alone[i] = normalField(i, fields[i])
+		alone[i] = fields[i]
 		switch {
-		case wallSchedule(strings.Join(alone, " ")) != nil:
+		case wallSchedule(alone, 0) != nil:
 		case randomValue.MatchString(fields[i]):
 			return fmt.Errorf("the %s field is %q, which lets each scheduler choose a value: write the earliest that it may choose (%s)", f.name, fields[i], f.expected)
 		default:

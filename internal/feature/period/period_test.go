@@ -38,7 +38,7 @@ func TestPeriod_Schedules(t *testing.T) {
 		{"range up to 7", "0 4 * * 6-7", "2026-03-22 04:00,2026-03-28 04:00,2026-03-29 04:00"},
 		{"names and tabs", " 0\t4 * Mar,DEC  mon ", "2026-03-30 04:00,2026-12-07 04:00"},
 		{"day or weekday", "0 0 13 * 5", "2026-04-10 00:00,2026-04-13 00:00,2026-04-17 00:00"},
-		{"stepped day and weekday", "0 0 */2 * 5", "2026-04-03 00:00,2026-04-17 00:00"},
+		{"stepped day and weekday", "0 0 */2 * 5&", "2026-04-03 00:00,2026-04-17 00:00"},
 		{"long step", "*/60 * * * *", "2026-04-03 00:00,2026-04-03 01:00"},
 		{"leap day", "0 0 29 2 *", "2092-02-29 00:00,2096-02-29 00:00,2104-02-29 00:00"},
 		{"end of a leap year", "TZ=Europe/Berlin @daily", "2040-12-29 23:00,2040-12-30 23:00,2040-12-31 23:00,2041-01-01 23:00"},
@@ -78,10 +78,10 @@ func TestPeriod_Mistakes(t *testing.T) {
 		"5 fields":            {"*", "0 3 * *", "0 0 3 * * *", "TZ=UTC", "TZ=UTC 24h"},
 		"unknown time zone":   {"TZ=Europe/Atlantis @daily", "TZ= @daily", "TZ=Local @daily", "TZ=../x @daily"},
 		"only CRON_TZ":        {"ZONE=UTC @daily"},
-		"matches no date":     {"0 0 30 2 *", "TZ=Europe/Berlin 0 0 31 4,6 *", ", * * * *", "TZ=Europe/Berlin * 2 25-31 3 */7"},
+		"matches no date":     {"0 0 30 2 *", "TZ=Europe/Berlin 0 0 31 4,6 *", ", * * * *", "TZ=Europe/Berlin * 2 25-31 3 */7&"},
 		"duration alone":      {"@every 1h", "@every"},
 		"has no periods":      {"@reboot", "@manual"},
-		"expected 0 to":       {"60 * * * *", "0 0 * * 8"},
+		"expected 0 to":       {"60 * * * *", "0 0 * * 8", "0 0 1 * 1&&", "0 0 1 * 1&,2"},
 		"@nightly":            {"@nightly"},
 	} {
 		for _, text := range texts {
