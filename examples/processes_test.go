@@ -34,7 +34,7 @@ const (
 	adapterEnv = "EXAMPLES_ADAPTER" // makes the test's program a process that uses this adapter
 	folderEnv  = "EXAMPLES_FOLDER"  // for certificates
 
-	everySecond = "* * * * * *"
+	everySecond = "@every 1s"
 	ttl         = 10 * time.Second // no live process may lose a lock
 )
 
@@ -67,12 +67,12 @@ func work(ctx context.Context, adapter string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := s.NewJob(gocron.CronJob(everySecond, true), gocronlocks.Task(locks, adapter, time.Second, job)); err != nil {
+		if _, err := s.NewJob(gocronlocks.Job(everySecond, locks, adapter, job)); err != nil {
 			return err
 		}
 		s.Start()
 	case "robfigcron":
-		c := cron.New(cron.WithSeconds())
+		c := cron.New()
 		if _, err := robfigcron.Add(ctx, c, everySecond, locks, adapter, job); err != nil {
 			return err
 		}

@@ -26,6 +26,7 @@ import (
 type service struct {
 	t     *testing.T
 	locks *locktest.Locker
+	zone  *time.Location // of the schedulers
 	stops []func()
 	log   strings.Builder
 	err   error // that the job returns
@@ -36,7 +37,7 @@ type service struct {
 
 func inService(t *testing.T, test func(*service)) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := &service{t: t, locks: locktest.New(t)}
+		s := &service{t: t, locks: locktest.New(t), zone: time.UTC}
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(&s.log) // slog's default logger writes there
 		test(s)
@@ -50,26 +51,33 @@ func (s *service) job(_ context.Context, r once.Run) error {
 	return s.err
 }
 
-// startRobfig starts an instance whose zone is 20 minutes ahead of UTC, and so is not the host's.
-func (s *service) startRobfig(spec string, opts ...lock.Option) {
-	ctx, cancel := context.WithCancel(s.t.Context())
-	c := cron.New(cron.WithSeconds(), cron.WithLocation(time.FixedZone("", 20*60)))
-	s.stops = append(s.stops, cancel, func() { <-c.Stop().Done() })
-	c.Start()
-	id, err := robfigcron.Add(ctx, c, spec, s.locks.Another(), "mail", s.job, opts...)
-	if all := c.Entries(); err != nil || len(all) != 1 || all[0].ID != id {
-		s.t.Errorf("Add returned %v and %v, and left the entries %v", id, err, all)
-	}
+// adapters start an instance.
+var adapters = map[string]func(s *service, spec string, opts ...lock.Option) error{
+	"gocron": (*service).startGocron, "robfigcron": (*service).startRobfig,
 }
 
-// startGocron starts an instance whose period is a minute.
-func (s *service) startGocron(spec string, opts ...lock.Option) {
-	scheduler, err := gocron.NewScheduler()
+func (s *service) startRobfig(spec string, opts ...lock.Option) error {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	c := cron.New(cron.WithLocation(s.zone))
+	s.stops = append(s.stops, cancel, func() { <-c.Stop().Done() })
+	c.Start()
+	_, err := robfigcron.Add(ctx, c, spec, s.locks.Another(), "mail", s.job, opts...)
+	return err
+}
+
+func (s *service) startGocron(spec string, opts ...lock.Option) error {
+	scheduler, err := gocron.NewScheduler(gocron.WithLocation(s.zone))
 	expect.OK(s.t, err)
 	s.stops = append(s.stops, func() { scheduler.Shutdown() })
-	_, err = scheduler.NewJob(gocron.CronJob(spec, true), gocronlocks.Task(s.locks.Another(), "mail", time.Minute, s.job, opts...))
-	expect.OK(s.t, err)
 	scheduler.Start()
+	_, err = scheduler.NewJob(gocronlocks.Job(spec, s.locks.Another(), "mail", s.job, opts...))
+	return err
+}
+
+func (s *service) setZone(name string) {
+	var err error
+	s.zone, err = time.LoadLocation(name)
+	expect.OK(s.t, err)
 }
 
 func (s *service) hold(name string) {
@@ -99,7 +107,7 @@ func (s *service) endAfter(d time.Duration, runs, logs string) {
 
 func TestSchedulers_TroubleIsLogged(t *testing.T) {
 	short := lock.MaxWait(time.Second)
-	for adapter, start := range map[string]func(*service, string, ...lock.Option){"gocron": (*service).startGocron, "robfigcron": (*service).startRobfig} {
+	for adapter, start := range adapters {
 		for _, c := range []struct {
 			name       string
 			before     func(*service)
@@ -117,7 +125,7 @@ func TestSchedulers_TroubleIsLogged(t *testing.T) {
 			t.Run(adapter+"/"+c.name, func(t *testing.T) {
 				inService(t, func(s *service) {
 					c.before(s)
-					start(s, "0 * * * * *", c.opts...)
+					expect.OK(s.t, start(s, "* * * * *", c.opts...))
 					s.endAfter(150*time.Second, c.runs, c.logs)
 				})
 			})
@@ -125,38 +133,62 @@ func TestSchedulers_TroubleIsLogged(t *testing.T) {
 	}
 }
 
-func TestRobfigAdd_EveryRunsOncePerPeriod(t *testing.T) {
-	inService(t, func(s *service) {
-		for range 3 {
-			time.Sleep(1500 * time.Millisecond)
-			s.startRobfig("@every 6s")
-		}
-		s.endAfter(19*time.Second, "00:00:06 00:00:12 00:00:18", "")
-	})
-}
-
-func TestRobfigAdd_TimeZoneGivesNoWarning(t *testing.T) {
-	for spec, runs := range map[string]string{"@hourly": "00:40:00 01:40:00", "CRON_TZ=UTC @hourly": "01:00:00 02:00:00"} {
-		inService(t, func(s *service) {
-			s.startRobfig(spec)
-			s.endAfter(150*time.Minute, runs, "")
+func TestSchedulers_EveryRunsOncePerPeriod(t *testing.T) {
+	for adapter, start := range adapters {
+		t.Run(adapter, func(t *testing.T) {
+			inService(t, func(s *service) {
+				for range 3 {
+					time.Sleep(1500 * time.Millisecond)
+					expect.OK(s.t, start(s, "@every 6s"))
+				}
+				s.endAfter(19*time.Second, "00:00:06 00:00:12 00:00:18", "")
+			})
 		})
 	}
 }
 
-func TestGocronTask_FrequentStartsRunOncePerPeriod(t *testing.T) {
-	inService(t, func(s *service) {
-		for range 3 {
-			s.startGocron("*/2 * * * * *")
+func TestSchedulers_ZonesAndChangesOfTheClock(t *testing.T) {
+	const spring, autumn, days = "2027-03-27 00:00", "2027-10-30 00:00", 72 * time.Hour
+	for adapter, start := range adapters {
+		for _, c := range []struct {
+			name, zone, spec, from string
+			lasts                  time.Duration
+			runs                   string
+		}{
+			{"skipped time", "UTC", "CRON_TZ=Europe/Berlin 30 2 * * *", spring, days, "01:30:00 01:00:00 00:30:00"},
+			{"repeated time", "UTC", "CRON_TZ=Europe/Berlin 30 2 * * *", autumn, days, "00:30:00 00:30:00 01:30:00"},
+			{"skipped in the scheduler's zone", "Europe/Berlin", "30 2 * * *", spring, days, "01:30:00 01:00:00 00:30:00"},
+			{"repeated in the scheduler's zone", "Europe/Berlin", "30 2 * * *", autumn, days, "00:30:00 00:30:00 01:30:00"},
+			{"hourly in the repeated hour", "Europe/Berlin", "@hourly", "2027-10-30 23:30", 3 * time.Hour, "00:00:00 01:00:00 02:00:00"},
+			{"hourly from a full hour", "Europe/Berlin", "@hourly", "2027-01-01 00:00", 150 * time.Minute, "01:00:00 02:00:00"},
+			{"scheduler's zone", "Asia/Kathmandu", "@hourly", spring, 2 * time.Hour, "00:15:00 01:15:00"},
+			{"expression's zone", "Asia/Kathmandu", "CRON_TZ=UTC @hourly", spring, 150 * time.Minute, "01:00:00 02:00:00"},
+		} {
+			t.Run(adapter+"/"+c.name, func(t *testing.T) {
+				inService(t, func(s *service) {
+					from, err := time.Parse("2006-01-02 15:04", c.from)
+					expect.OK(s.t, err)
+					time.Sleep(time.Until(from))
+					s.setZone(c.zone)
+					for range 3 {
+						expect.OK(s.t, start(s, c.spec))
+					}
+					s.endAfter(c.lasts, c.runs, "")
+				})
+			})
 		}
-		s.endAfter(151*time.Second, "00:00:00 00:01:00 00:02:00", "")
-	})
+	}
 }
 
-func TestGocronTask_EarlyStartRunsNextPeriod(t *testing.T) {
-	inService(t, func(s *service) {
-		s.record(time.Now())
-		s.startGocron("59 * * * * *")
-		s.endAfter(150*time.Second, "00:01:00 00:02:00", "")
-	})
+func TestSchedulers_BadExpression_IsRefused(t *testing.T) {
+	for adapter, start := range adapters {
+		inService(t, func(s *service) {
+			for _, spec := range []string{"", "0 30 2 * * *", "0 3 */2 * 1", "@every", "@every 0s", "TZ=Atlantis @daily"} {
+				if err := start(s, spec); !errors.Is(err, lock.ErrInvalid) {
+					s.t.Errorf("%s: %q gives %v, want ErrInvalid", adapter, spec, err)
+				}
+			}
+			s.endAfter(72*time.Hour, "", "")
+		})
+	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/interlock-go/lock/once"
 )
 
-// Three instances start the job 15 s apart, for ten minutes. In each period the first attempt fails.
-func TestTask_FirstAttemptFails(t *testing.T) {
+// Three instances run for ten minutes. In each period the first attempt fails.
+func TestJob_FirstAttemptFails(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		attempts := map[time.Time]int{}
@@ -29,7 +29,7 @@ func TestTask_FirstAttemptFails(t *testing.T) {
 			return nil
 		}
 		store, first := memory.NewStore(), time.Now().Add(time.Minute).UTC()
-		for i := range 3 {
+		for range 3 {
 			locks, err := memory.New(t.Context(), store)
 			if err != nil {
 				t.Fatal(err)
@@ -40,9 +40,7 @@ func TestTask_FirstAttemptFails(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Shutdown()
-			_, err = s.NewJob(gocron.DurationJob(time.Minute), Task(locks, "mail", time.Minute, job),
-				gocron.WithStartAt(gocron.WithStartDateTime(first.Add(time.Duration(i)*15*time.Second))))
-			if err != nil {
+			if _, err := s.NewJob(Job("* * * * *", locks, "mail", job)); err != nil {
 				t.Fatal(err)
 			}
 			s.Start()
