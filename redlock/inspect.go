@@ -47,18 +47,43 @@ func (b *ballot) holders(quorum int) (all []driver.Entry) {
 	return all
 }
 
-// Inspect implements [driver.Inspector]. It returns the waiters of the server that has
-// most. It does not call a lock free that may be held with servers that do not answer.
-func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
-	all, undecided, err := s.inspect(ctx, name)
+// undecided returns the IDs of the claims that lack a majority, but may have one with the
+// servers that did not answer.
+func (b *ballot) undecided(quorum, silent int) (ids []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, votes := range b.votes {
+		if len(votes) < quorum && len(votes)+silent >= quorum {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+var errUndecided = fmt.Errorf("%w: a claim has its lock on some servers, and those that could complete its majority do not answer", driver.ErrUnavailable)
+
+// decide returns the entries that read finds, with errUndecided if a claim is undecided twice in a row.
+// Once is not enough: it may have been in the middle of a Take or a Free.
+func decide(read func() (entries []driver.Entry, undecided []string, err error)) ([]driver.Entry, error) {
+	all, undecided, err := read()
 	if err != nil || undecided == nil {
 		return all, err
 	}
-	all, still, err := s.inspect(ctx, name) // they may have been in the middle of a Take or a Free
+	all, still, err := read()
 	if slices.ContainsFunc(still, func(id string) bool { return slices.Contains(undecided, id) }) {
-		return nil, fmt.Errorf("%w: a claim has the lock on some servers, and those that could complete its majority do not answer", driver.ErrUnavailable)
+		return all, errUndecided
 	}
 	return all, err
+}
+
+// Inspect implements [driver.Inspector]. It returns the waiters of the server that has
+// most. It does not call a lock free that may be held with servers that do not answer.
+func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	all, err := decide(func() ([]driver.Entry, []string, error) { return s.inspect(ctx, name) })
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
 // inspect asks the servers once. If nobody has a majority, undecided has the IDs of the claims
@@ -86,42 +111,54 @@ func (s *store) inspect(ctx context.Context, name string) (entries []driver.Entr
 	if err != nil {
 		return nil, nil, err
 	}
-	holders := b.holders(s.quorum)
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	for id, votes := range b.votes {
-		if holders == nil && len(votes)+silent >= s.quorum {
-			undecided = append(undecided, id)
-		}
+	waiters, unanswered := waiting, silent // a late answer may still change them
+	b.mu.Unlock()
+	undecided = b.undecided(s.quorum, unanswered)
+	holders := b.holders(s.quorum)
+	if holders != nil {
+		undecided = nil
 	}
-	return append(holders, waiting...), undecided, nil
+	return append(holders, waiters...), undecided, nil
 }
 
-// List implements [driver.Inspector].
+// List implements [driver.Inspector]. After the holders that it is sure of, it yields an error if
+// further locks may be held with servers that do not answer.
 func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	return func(yield func(driver.Entry, error) bool) {
-		var b ballot
-		err := s.askMajority(ctx, func(ctx context.Context, n *node) error {
-			for e, err := range s.keyspace.List(ctx, n.client, prefix) {
-				if err != nil {
-					return err
-				}
-				if !slot.IsInternal(e.Name) {
-					b.add(e)
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			yield(driver.Entry{}, err)
-			return
-		}
-		for _, e := range b.holders(s.quorum) {
+		all, err := decide(func() ([]driver.Entry, []string, error) { return s.list(ctx, prefix) })
+		for _, e := range all {
 			if !yield(e, nil) {
 				return
 			}
 		}
+		if err != nil {
+			yield(driver.Entry{}, err)
+		}
 	}
+}
+
+// list scans the servers once.
+func (s *store) list(ctx context.Context, prefix string) (holders []driver.Entry, undecided []string, err error) {
+	var b ballot
+	var answered atomic.Int32
+	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
+		for e, err := range s.keyspace.List(ctx, n.client, prefix) {
+			if err != nil {
+				return err
+			}
+			if !slot.IsInternal(e.Name) {
+				b.add(e)
+			}
+		}
+		answered.Add(1)
+		return nil
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	undecided = b.undecided(s.quorum, len(s.nodes)-int(answered.Load()))
+	return b.holders(s.quorum), undecided, nil
 }
 
 // Revoke implements [driver.Inspector]. It frees only a lock that its holder has released.

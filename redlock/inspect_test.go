@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/interlock-go/lock"
@@ -22,5 +23,18 @@ func TestInspect_HolderLosesAServerOfItsBareMajority(t *testing.T) {
 	}
 	if all, err := s.Inspect(ctx, "other"); len(all) > 0 || err != nil {
 		t.Errorf("a free lock: %+v, %v", all, err)
+	}
+	must(t, expect.NewClaim(s, "other").Take(ctx))
+	for prefix, wantErr := range map[string]error{"": lock.ErrUnavailable, "other": nil} {
+		var names []string
+		var last error
+		for e, err := range s.List(ctx, prefix) {
+			if last = err; err == nil {
+				names = append(names, e.Name)
+			}
+		}
+		if !slices.Equal(names, []string{"other"}) || !errors.Is(last, wantErr) {
+			t.Errorf("List of %q has %q and %v, want the other lock and %v", prefix, names, last, wantErr)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 const listLong = `List shows the held locks whose names start with PREFIX, oldest first. It is read-only,
 and scans the store in small batches. "interlock status --help" explains the columns.
+If the scan fails midway, list shows the locks that it has found, and then the error.
 
 Exit codes:
 
@@ -36,11 +37,16 @@ func newList(code *int) *cobra.Command {
 			}
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
 				var all []lock.Entry
+				var incomplete error
 				for e, err := range lock.List(ctx, l, append(args, "")[0]) {
-					if err != nil {
+					switch {
+					case err == nil:
+						all = append(all, e)
+					case len(all) == 0 || ctx.Err() != nil:
 						return 0, err
+					default:
+						incomplete = fmt.Errorf("further locks may be held: %w", err)
 					}
-					all = append(all, e)
 				}
 				slices.SortFunc(all, func(a, b lock.Entry) int {
 					return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
@@ -63,7 +69,7 @@ func newList(code *int) *cobra.Command {
 				if rest > 0 && !o.json {
 					fmt.Fprintf(cmd.OutOrStdout(), "and %d more\n", rest)
 				}
-				return 0, err
+				return 0, cmp.Or(incomplete, err)
 			})
 			return nil
 		},

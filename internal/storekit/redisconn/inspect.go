@@ -14,8 +14,8 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// inspectScript reads the holders of a lock, and the first thousand waiters, without
-// those that have not asked lately.
+// inspectScript reads the holders of a lock, and its waiters, without those that have not
+// asked lately.
 //
 // KEYS lock, queue, waiters, void, holders.
 // ARGV "1" to read the waiters
@@ -44,7 +44,7 @@ end
 if ARGV[1] ~= '1' then
   return answer
 end
-for _, id in ipairs(redis.call('ZRANGE', KEYS[2], 0, 999)) do
+for _, id in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
   local entry = redis.call('HGET', KEYS[3], id) or ''
   if tonumber(string.match(entry, '^%d+') or 0) >= now then
     answer[#answer + 1] = id

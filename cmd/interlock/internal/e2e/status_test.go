@@ -4,6 +4,8 @@ package e2e
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -64,5 +66,21 @@ func TestStatusListAndBreak(t *testing.T) {
 	}
 	if _, errOut, code := look(t, "status", "--url=redsi://x", "a"); code != exitcode.Misuse {
 		t.Errorf("a mistaken URL: exit code %d\n%s", code, errOut)
+	}
+}
+
+func TestList_ScanFailsMidway_ShowsWhatItFoundAndFails(t *testing.T) {
+	t.Parallel()
+	url := fileURL(t)
+	if _, err := rival(t, url).TryAcquire(t.Context(), "a"); err != nil {
+		t.Fatal(err)
+	}
+	unreadable := filepath.Join(strings.TrimPrefix(url, "file://"), "zzz.lock")
+	if err := os.Symlink(unreadable, unreadable); err != nil {
+		t.Fatal(err)
+	}
+	out, errOut, code := look(t, "list", "--json", "--url", url)
+	if code != exitcode.Unavailable || !strings.Contains(out, `"name":"a"`) || !strings.Contains(errOut, "further locks may be held") {
+		t.Errorf("exit code %d\n%s%s", code, out, errOut)
 	}
 }
