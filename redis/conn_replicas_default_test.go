@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -100,27 +99,6 @@ func awaitReplicas(t *testing.T, master *testserver.Redis, n int) {
 		r := replicas.ParseInfo(admin.Info(t.Context(), "replication").Val())
 		return len(r.Attached) == n && r.Responsive() == n
 	})
-}
-
-// awaitListed returns when a Sentinel has seen n replicas with a link to their master.
-func awaitListed(t *testing.T, sentinel *testserver.Redis, n int) {
-	client := goredis.NewSentinelClient(&goredis.Options{Addr: sentinel.Addr()})
-	defer client.Close()
-	within(t, 30*time.Second, fmt.Sprint("a Sentinel to list ", n, " replicas"), func() bool {
-		listed := client.Replicas(t.Context(), testserver.SentinelMaster).Val()
-		return len(slices.DeleteFunc(listed, func(r map[string]string) bool { return r["master-link-status"] != "ok" || r["flags"] != "slave" })) == n
-	})
-}
-
-// awaitClusterLists returns when the Cluster lists a replica for each master.
-func awaitClusterLists(t *testing.T, c *testserver.RedisCluster) {
-	for _, node := range c.Nodes {
-		admin := adminOf(t, node)
-		within(t, 30*time.Second, "the Cluster to list its replicas", func() bool {
-			all := admin.ClusterSlots(t.Context()).Val() //nolint:staticcheck // the store sends this command
-			return all != nil && !slices.ContainsFunc(all, func(s goredis.ClusterSlot) bool { return len(s.Nodes) != 2 })
-		})
-	}
 }
 
 // The other replica still confirms the old master's writes.

@@ -81,7 +81,7 @@ type Options struct {
 	// If Replicas is -1, which a URL spells replicas=0, nothing waits.
 	//
 	// If the server's INFO hides its replicas, New waits up to 200 ms to learn whether there are any.
-	// If there are none, so does one lock a minute.
+	// If there are none, so does a lock now and then: in the end, one a minute.
 	Replicas int
 
 	// ReplicaTimeout is how long to wait for those that Replicas requires, in whole milliseconds;

@@ -19,8 +19,8 @@
 //   - INTERLOCK_ETCD is the program of etcd, where it is not the one on PATH, and
 //     INTERLOCK_ZOOKEEPER_CLASSPATH are the jars of ZooKeeper, where they are not
 //     in /usr/share/java.
-//   - INTERLOCK_KUBE_APISERVER, INTERLOCK_MYSQLD, INTERLOCK_WEED (SeaweedFS), INTERLOCK_MINIO
-//     and INTERLOCK_MONGOD are the programs that Debian lacks. scripts/extra-servers
+//   - INTERLOCK_KUBE_APISERVER, INTERLOCK_MYSQLD, INTERLOCK_WEED (SeaweedFS), INTERLOCK_MINIO,
+//     INTERLOCK_MONGOD and INTERLOCK_KVROCKS are the programs that Debian lacks. scripts/extra-servers
 //     installs them. Without them their tests are skipped. INTERLOCK_WEED_NONATOMIC is
 //     SeaweedFS 4.09, which Open must refuse. INTERLOCK_POSTGRES_UPGRADE is the program
 //     postgres of a later major version, to which tests upgrade.

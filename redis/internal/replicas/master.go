@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -60,7 +61,7 @@ func (m *Master) Remember(found Info, confirmed int) {
 	m.noWait = found.Hidden > 0 && confirmed < 0
 	m.noteLocked(found)
 	if found.Hidden > 0 && !m.noWait && confirmed < m.responsive { // they are tried again like slow ones
-		m.slow.leaveOut(confirmed, maxLeftOut, time.Now())
+		m.slow.leaveOut(confirmed, minLeftOut, time.Now())
 	}
 }
 
@@ -121,7 +122,11 @@ func (m *Master) judge(ctx context.Context, p *Plan, confirmed int, found Info, 
 	q := m.questionLocked(found, answered)
 	var pause error
 	if ask != nil && !found.IsReplica && m.mustAskLocked(&q) {
-		pause = m.weighLocked(p, &q, m.askUnlocked(ctx, q, ask))
+		a, cutShort := m.askUnlocked(ctx, q, ask)
+		if cutShort && q.paused && errors.Is(m.cause, ErrPaused) { // an earlier answer says more
+			return m.cause
+		}
+		pause = m.weighLocked(p, &q, a)
 	}
 	if !p.sent.Before(m.lastSent) {
 		if found.ID != m.last.ID {
@@ -174,7 +179,7 @@ func (m *Master) mustAskLocked(q *Question) bool {
 	return q.found.ID != q.last.ID || q.gap >= idleAfter || m.absent && q.gap >= returnWithin
 }
 
-func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) Answer {
+func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) (a Answer, cutShort bool) {
 	m.mu.Unlock()
 	defer m.mu.Lock()
 	if deadline, limited := ctx.Deadline(); limited { // leave time to repeat the write
@@ -182,7 +187,8 @@ func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) Answer {
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 	}
-	return ask(ctx, q)
+	a = ask(ctx, q)
+	return a, ctx.Err() != nil
 }
 
 // weighLocked notes the answer to q, and returns an error if writes pause.
