@@ -26,6 +26,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -79,8 +80,7 @@ func (f Fence) Txn(ctx context.Context, client *clientv3.Client, resource string
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, fmt.Errorf("fence %q: %w: the transaction also needs readwrite on %q (see etcdfence.Prefix)", resource, err, key)
 	}
-	// The servers may report that their space has run out after they have written.
-	if refusal, ok := errors.AsType[rpctypes.EtcdError](err); ok && refusal.Code() != codes.Unavailable && !errors.Is(err, rpctypes.ErrNoSpace) {
+	if isRefusal(err) {
 		return nil, fmt.Errorf("fence %q: %w", resource, err)
 	} else if err != nil {
 		return nil, fencewrite.Unconfirmed(resource, err)
@@ -110,6 +110,14 @@ func (f Fence) Txn(ctx context.Context, client *clientv3.Client, resource string
 		all = append(all, r)
 	}
 	return all, nil
+}
+
+// isRefusal reports whether err proves that etcd has not applied a transaction. Other errors can follow
+// a write, even the one for a lack of space.
+func isRefusal(err error) bool {
+	refusals := []codes.Code{codes.InvalidArgument, codes.OutOfRange, codes.NotFound, codes.FailedPrecondition, codes.Unauthenticated}
+	reply, ok := errors.AsType[rpctypes.EtcdError](err)
+	return ok && (slices.Contains(refusals, reply.Code()) || errors.Is(err, rpctypes.ErrTooManyRequests))
 }
 
 // Raise only raises the token. Call it once after Acquire, before anything is read.

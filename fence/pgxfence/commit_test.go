@@ -41,3 +41,12 @@ func TestCommit_ConnectionClosed_UnconfirmedOnlyIfSent(t *testing.T) {
 		}
 	}
 }
+
+// Pgpool-II reports the end of its session on a standby, while the primary may commit.
+func TestCommit_PgpoolEndsTheSession_IsUnconfirmed(t *testing.T) {
+	for _, code := range []string{"40001", "25P03"} {
+		if err := fencing.Committed("r", &pgconn.PgError{Severity: "FATAL", Code: code}); !errors.Is(err, fencewrite.ErrUnconfirmed) {
+			t.Errorf("got %v, want ErrUnconfirmed", err)
+		}
+	}
+}

@@ -167,11 +167,13 @@ func isUnanswered(err error) bool { return err != nil && !redisconn.Answered(err
 // explain returns the error for the caller. A script's own error replies, and goredis.Nil, stay as they are.
 func (c call) explain(err error, mayHaveRun bool) error {
 	text := err.Error()
+	_, own, isOwn := strings.Cut(text, ownReplyMark)
 	_, highest, stale := strings.Cut(text, "INTERLOCK_STALE ")
-	failedInBody := strings.Contains(text, "user_script") && !redisconn.Unsent(err) && c.script != raise && c.script != set
 	switch {
 	case mayHaveRun:
 		return fencewrite.Unconfirmed(c.resource, err)
+	case isOwn:
+		return ownReplyError(own)
 	case isUnanswered(err):
 		return fmt.Errorf("fence %q: %w", c.resource, err)
 	case stale:
@@ -182,8 +184,31 @@ func (c call) explain(err error, mayHaveRun bool) error {
 			"set a maxmemory-policy that does not begin with allkeys", c.resource, lock.ErrUnsupported)
 	case strings.Contains(text, "INTERLOCK_NO_INFO"):
 		return fmt.Errorf("fence %q: %w: the user needs the right +info, to check that the server cannot evict the token", c.resource, lock.ErrRefused)
-	case failedInBody: // Redis keeps what the script has written until then
-		return fencewrite.Unconfirmed(c.resource, err)
+	case c.wroteNothing(err):
+		return err
 	}
-	return err
+	return fencewrite.Unconfirmed(c.resource, err)
 }
+
+// wroteNothing reports whether an error reply proves that no data has changed. Redis keeps what a script
+// has written before it fails, and a proxy that has lost the answer sends a text of its choice.
+func (c call) wroteNothing(reply error) bool {
+	if c.script == raise || redisconn.Unsent(reply) {
+		return true
+	}
+	if strings.Contains(reply.Error(), "user_script") { // the script has failed
+		return c.script == set // whose only write is its last command
+	}
+	return redisconn.NotPermitted(reply) || redisconn.IsCrossSlot(reply)
+}
+
+// ownReplyMark precedes an error reply that the user's script returns, to tell it from a proxy's.
+const ownReplyMark = "INTERLOCK_REPLY "
+
+// ownReplyError is such a reply without the mark.
+type ownReplyError string
+
+var _ goredis.Error = ownReplyError("")
+
+func (e ownReplyError) Error() string { return string(e) }
+func (ownReplyError) RedisError()     {}

@@ -195,3 +195,47 @@ func TestSet_ServerHasNoInfo_Succeeds(t *testing.T) {
 	s := testserver.NeedRedis(t, testserver.RedisOptions{Args: []string{"--rename-command", "INFO", "hidden"}})
 	must(t, Set(t.Context(), connect(t, &goredis.Options{Addr: s.Addr()}), "r", 1, "k", "v"))
 }
+
+// proxied is a connection to a proxy that loses the answer to a script, and sends its own reply.
+type proxied struct {
+	net.Conn
+	reply   string
+	replace bool
+}
+
+func (p *proxied) Write(b []byte) (int, error) {
+	p.replace = bytes.Contains(b, []byte("eval"))
+	return p.Conn.Write(b)
+}
+
+func (p *proxied) Read(b []byte) (int, error) {
+	n, err := p.Conn.Read(b)
+	if p.replace && err == nil && !bytes.HasPrefix(b, []byte("-NOSCRIPT")) {
+		n = copy(b, "-"+p.reply+"\r\n")
+	}
+	return n, err
+}
+
+func TestRun_UnknownErrorReply_IsUnconfirmed(t *testing.T) {
+	t.Parallel()
+	addr := testserver.NeedRedis(t, testserver.RedisOptions{Own: true}).Addr()
+	for _, reply := range []string{"ERR handle response, backend conn reset", "ERR internal error", "Connection lost"} {
+		c := connect(t, &goredis.Options{Addr: addr, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			return &proxied{Conn: conn, reply: reply}, err
+		}})
+		for _, client := range []goredis.Scripter{c, tenant{c}} {
+			for _, err := range []error{increment.Run(t.Context(), client, "r", 1, []string{"n"}).Err(), Set(t.Context(), client, "r", 1, "k", "v")} {
+				if !errors.Is(err, fence.ErrUnconfirmed) {
+					t.Errorf("got %v, want ErrUnconfirmed", err)
+				}
+			}
+		}
+		// A script's own reply is the same with and without the fence.
+		source := "return redis.error_reply('" + reply + "')"
+		direct := connect(t, &goredis.Options{Addr: addr})
+		if got, want := New(source).Run(t.Context(), direct, "r", 1, nil).Err(), direct.Eval(t.Context(), source, nil).Err(); got.Error() != want.Error() {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,19 +13,62 @@ import (
 	"github.com/interlock-go/lock"
 )
 
+// sqlStateError is the error of a Postgres server in pgx and lib/pq.
+type sqlStateError interface {
+	error
+	SQLState() string
+}
+
+// pgdriverError is the same in bun's pgdriver.
+type pgdriverError interface {
+	error
+	Field(kind byte) string
+}
+
 // SQLState returns the code of a Postgres server's error from any driver, or "".
 func SQLState(err error) string {
-	if pg, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err); ok {
+	if pg, ok := errors.AsType[sqlStateError](err); ok {
 		return pg.SQLState()
 	}
-	if pg, ok := errors.AsType[interface { // bun's pgdriver
-		error
-		Field(kind byte) string
-	}](err); ok {
+	if pg, ok := errors.AsType[pgdriverError](err); ok {
 		return pg.Field('C')
+	}
+	return ""
+}
+
+// RolledBackInPostgres reports whether err, the answer to a COMMIT, proves that the transaction was
+// rolled back. Any other error may follow a commit: a pooler that has lost its server sends a code of
+// its choice, and a server can fail after it has written the commit record.
+func RolledBackInPostgres(err error) bool {
+	state := SQLState(err)
+	// Pgpool-II ends a session with 40001 or 25P03 if that happens on a standby, whatever the primary does.
+	if state == idleInTransactionTimeout {
+		return postgresField(err, "Routine", 'R') == "ProcessInterrupts" // the server's own
+	}
+	if postgresField(err, "Severity", 'S') == "FATAL" { // poolers do not translate it
+		return false
+	}
+	return slices.ContainsFunc(refusedCommits, func(start string) bool { return strings.HasPrefix(state, start) })
+}
+
+const idleInTransactionTimeout = "25P03"
+
+// refusedCommits has the SQLSTATEs, or their classes, with which a server refuses a COMMIT.
+var refusedCommits = []string{
+	"40001", "40P01", "55P03", // a serialization failure, a deadlock or a lock timeout
+	"23", "27", "40002", "44", // a deferred constraint
+	"09", "20", "21", "22", "2F", "38", "39", "42", "P0", // a deferred trigger has failed
+}
+
+// postgresField returns a field of a Postgres server's error from any driver, or "". pgx and lib/pq
+// give the field that name, and kind is its letter in the protocol.
+func postgresField(err error, name string, kind byte) string {
+	if pg, ok := errors.AsType[pgdriverError](err); ok {
+		return pg.Field(kind)
+	}
+	pg, _ := errors.AsType[sqlStateError](err)
+	if v := reflect.Indirect(reflect.ValueOf(pg)); v.Kind() == reflect.Struct && v.FieldByName(name).Kind() == reflect.String {
+		return v.FieldByName(name).String()
 	}
 	return ""
 }
