@@ -3,208 +3,193 @@
 package operations
 
 import (
-	"context"
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"slices"
-	"strings"
-	"testing"
 	"time"
 
-	goredis "github.com/redis/go-redis/v9"
-
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
-// redisGroup is a master with its replicas, on which TestFailoverSchedules_Long plays faults.
-type redisGroup struct {
-	url     string
-	client  func() goredis.UniversalClient // a user's own, with default options
-	servers []*testserver.Redis            // in a Cluster, those of one shard
-	admins  map[*testserver.Redis]*goredis.Client
-	faults  []redisFault
-	// agrees reports whether the Sentinels or the other nodes know the master and all its replicas.
-	agrees func(ctx context.Context, master *testserver.Redis) bool
+// redisFault is a fault of a group of type G. It begins on healthy servers, and returns when all run again.
+type redisFault[G any] struct {
+	name        string
+	needsSpare  bool // a second replica
+	keepsMaster bool
+	do          func(G)
 }
 
-// redisFault returns when all servers run again.
-type redisFault struct {
-	name        string
-	keepsMaster bool
-	do          func(*testing.T, *redisGroup, *rand.Rand)
-}
+// slowPromotion outlasts the time for which a Locker pauses without knowing more.
+const slowPromotion = 5 * time.Second
+
+// Consecutive seeds play the faults in this order, so the sample has the first ones.
+var sentinelFaults = slices.Concat([]redisFault[*sentinelGroup]{
+	{name: "SENTINEL FAILOVER during a full sync", needsSpare: true, do: func(g *sentinelGroup) { failOverDuringSync(g.redisGroup) }},
+	{name: "a slow promotion", do: func(g *sentinelGroup) {
+		finish := g.holdPromotion()
+		time.Sleep(slowPromotion)
+		finish()
+	}},
+	{name: "SENTINEL FAILOVER as a replica joins", do: func(g *sentinelGroup) {
+		joined := g.beginFullSync(g.join)
+		g.sleepUpTo(time.Second)
+		g.failOver()
+		for _, sentinel := range g.sentinels {
+			g.awaitSwitch(sentinel)
+		}
+		g.must(joined.Kill()) // Sentinels that have not heard of it would leave it with the old master
+	}},
+
+	{name: "all Sentinels are silent during a promotion", do: func(g *sentinelGroup) {
+		finish := g.holdPromotion()
+		time.Sleep(newLockerDelay / 2) // some Lockers open after the promotion, and lock in the silence
+		resume := g.freeze(g.sentinels...)
+		time.Sleep(time.Second)
+		g.sleepUpTo(time.Second)
+		resume()
+		finish()
+	}},
+	{name: "SENTINEL FAILOVER in quick succession", do: func(g *sentinelGroup) { failOverAgain(g.redisGroup, g.chooseLeader) }},
+	{name: "a rolling restart", needsSpare: true, do: func(g *sentinelGroup) {
+		restartInTurn(g.redisGroup, func() { g.awaitSwitch(g.leader) })
+	}},
+
+	{name: "SENTINEL FAILOVER 12 s after a replica's return", do: func(g *sentinelGroup) { failOverAfterReturn(g.redisGroup) }},
+	{name: "a replica returns during SENTINEL FAILOVER", needsSpare: true, do: func(g *sentinelGroup) {
+		spare := g.spare()
+		g.crash(spare)
+		g.sleepUpTo(6 * time.Second)
+		g.do(g.master, "config", "set", "repl-diskless-sync-delay", g.random.IntN(2))
+		g.failOver()
+		g.restart(spare)
+	}},
+	{name: "SENTINEL FAILOVER while the other Sentinels are silent", do: func(g *sentinelGroup) {
+		resume := g.freeze(g.followers()[:1+g.random.IntN(2)]...)
+		g.sleepUpTo(2 * time.Second)
+		g.failOver()
+		g.sleepUpTo(6 * time.Second)
+		resume()
+	}},
+
+	{name: "SENTINEL FAILOVER", do: func(g *sentinelGroup) { g.failOver() }},
+	{name: "the new master freezes during its promotion", do: func(g *sentinelGroup) {
+		finish := g.holdPromotion()
+		resume := g.freeze(g.master)
+		time.Sleep(slowPromotion)
+		resume()
+		finish()
+	}},
+	{name: "a slow promotion during a full sync", needsSpare: true, do: func(g *sentinelGroup) {
+		g.resyncSpare()
+		finish := g.holdPromotion()
+		time.Sleep(slowPromotion)
+		finish()
+	}},
+	{name: "all Sentinels are silent", keepsMaster: true, do: func(g *sentinelGroup) {
+		resume := g.freeze(g.sentinels...)
+		g.sleepUpTo(8 * time.Second)
+		resume()
+	}},
+}, commonFaults(func(g *sentinelGroup) *redisGroup { return g.redisGroup }))
+
+var clusterFaults = slices.Concat([]redisFault[*clusterGroup]{
+	{name: "CLUSTER FAILOVER TAKEOVER during a full sync", needsSpare: true, do: func(g *clusterGroup) {
+		g.option = []any{"TAKEOVER"}
+		failOverDuringSync(g.redisGroup)
+	}},
+	{name: "CLUSTER FAILOVER in quick succession", do: func(g *clusterGroup) { failOverAgain(g.redisGroup, g.chooseOption) }},
+	{name: "CLUSTER FAILOVER as a replica joins", do: func(g *clusterGroup) {
+		g.beginFullSync(g.join)
+		g.sleepUpTo(time.Second)
+		g.failOver()
+	}},
+
+	{name: "a rolling restart", needsSpare: true, do: func(g *clusterGroup) { restartInTurn(g.redisGroup, func() {}) }},
+	{name: "CLUSTER FAILOVER 12 s after a replica's return", do: func(g *clusterGroup) { failOverAfterReturn(g.redisGroup) }},
+	{name: "CLUSTER FAILOVER during a full sync", needsSpare: true, do: func(g *clusterGroup) { failOverDuringSync(g.redisGroup) }},
+
+	{name: "CLUSTER FAILOVER", do: func(g *clusterGroup) { g.failOver() }},
+	{name: "CLUSTER FAILOVER TAKEOVER", do: func(g *clusterGroup) {
+		g.option = []any{"TAKEOVER"}
+		g.failOver()
+	}},
+}, commonFaults(func(g *clusterGroup) *redisGroup { return g.redisGroup }))
 
 // commonFaults occur with Sentinels and in a Cluster.
-var commonFaults = []redisFault{
-	{name: "the master crashes", do: func(t *testing.T, g *redisGroup, _ *rand.Rand) {
-		master, replicas := g.roles(t)
-		expect.OK(t, master.Kill())
-		g.awaitPromotion(t, replicas)
-		expect.OK(t, master.Restart())
-	}},
-	{name: "the master freezes", do: func(t *testing.T, g *redisGroup, random *rand.Rand) {
-		master, replicas := g.roles(t)
-		expect.OK(t, master.Pause())
-		g.awaitPromotion(t, replicas)
-		sleepUpTo(random, time.Second)
-		expect.OK(t, master.Resume())
-	}},
-	{name: "a replica crashes", keepsMaster: true, do: func(t *testing.T, g *redisGroup, random *rand.Rand) {
-		_, replicas := g.roles(t)
-		replica := replicas[random.IntN(len(replicas))]
-		expect.OK(t, replica.Kill())
-		sleepUpTo(random, 8*time.Second)
-		expect.OK(t, replica.Restart())
-	}},
-	{name: "a replica freezes", keepsMaster: true, do: func(t *testing.T, g *redisGroup, random *rand.Rand) {
-		_, replicas := g.roles(t)
-		replica := replicas[random.IntN(len(replicas))]
-		expect.OK(t, replica.Pause())
-		sleepUpTo(random, 8*time.Second)
-		expect.OK(t, replica.Resume())
-	}},
+func commonFaults[G any](groupOf func(G) *redisGroup) []redisFault[G] {
+	on := func(do func(*redisGroup)) func(G) { return func(g G) { do(groupOf(g)) } }
+	return []redisFault[G]{
+		{name: "the master crashes", do: on(crashMaster)},
+		{name: "the master crashes during a full sync", needsSpare: true, do: on(func(g *redisGroup) {
+			g.resyncSpare()
+			crashMaster(g)
+		})},
+		{name: "the master freezes", do: on(func(g *redisGroup) {
+			g.writeWitness()
+			resume := g.freeze(g.master)
+			g.awaitPromotion(g.replicas()...)
+			g.sleepUpTo(time.Second)
+			resume()
+		})},
+		{name: "a replica crashes", keepsMaster: true, do: on(func(g *redisGroup) { crashFor(g, g.anyReplica(), 8*time.Second) })},
+		{name: "a replica freezes", keepsMaster: true, do: on(func(g *redisGroup) {
+			resume := g.freeze(g.anyReplica())
+			g.sleepUpTo(8 * time.Second)
+			resume()
+		})},
+	}
 }
 
-func sleepUpTo(random *rand.Rand, most time.Duration) {
-	time.Sleep(time.Duration(random.Int64N(int64(most))))
+func crashMaster(g *redisGroup) {
+	old := g.master
+	g.writeWitness()
+	g.timeline.add("%d crashes", old.Port())
+	g.must(old.Kill())
+	g.awaitPromotion(g.replicas()...)
+	g.restart(old)
 }
 
-// groupOptions returns stock settings, apart from those that let a fault pass sooner.
-func groupOptions(args ...string) testserver.RedisOptions {
-	return testserver.RedisOptions{Stock: true, ConfigFile: true, Args: append(args, "--repl-diskless-sync-delay", "0")}
+func crashFor(g *redisGroup, replica *testserver.Redis, upTo time.Duration) {
+	g.crash(replica)
+	g.sleepUpTo(upTo)
+	g.restart(replica)
 }
 
-func newRedisGroup(t *testing.T, servers []*testserver.Redis, others ...*testserver.Redis) *redisGroup {
-	g := &redisGroup{servers: servers, admins: make(map[*testserver.Redis]*goredis.Client)}
-	for _, server := range slices.Concat(servers, others) {
-		admin := goredis.NewClient(&goredis.Options{Addr: server.Addr(), DialerRetries: 1, ReadTimeout: 30 * time.Second})
-		t.Cleanup(func() { _ = admin.Close() })
-		g.admins[server] = admin
-	}
-	return g
+func failOverDuringSync(g *redisGroup) {
+	g.resyncSpare()
+	g.sleepUpTo(2 * time.Second)
+	g.failOver()
 }
 
-func startSentinelGroup(t *testing.T, random *rand.Rand) *redisGroup {
-	s := testserver.NeedRedisSentinelsWith(t, 1+random.IntN(2), 3, groupOptions())
-	g := newRedisGroup(t, append([]*testserver.Redis{s.Master}, s.Replicas...), s.Sentinels...)
-	for _, sentinel := range s.Sentinels { // a split vote delays the next one by twice this time
-		expect.OK(t, g.admins[sentinel].Do(t.Context(), "sentinel", "set", testserver.SentinelMaster, "failover-timeout", 10_000).Err())
-	}
-	g.url = "redis://" + strings.Join(s.Addrs(), ",") + "?sentinel=" + testserver.SentinelMaster
-	g.client = func() goredis.UniversalClient {
-		return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: testserver.SentinelMaster, SentinelAddrs: s.Addrs()})
-	}
-	g.faults = append([]redisFault{{name: "SENTINEL FAILOVER", do: func(t *testing.T, g *redisGroup, random *rand.Rand) {
-		_, replicas := g.roles(t)
-		sentinel := g.admins[s.Sentinels[random.IntN(len(s.Sentinels))]]
-		expect.Within(t, time.Minute, "a replica that the Sentinel can promote", func() bool {
-			return sentinel.Do(t.Context(), "sentinel", "failover", testserver.SentinelMaster).Err() == nil
-		})
-		g.awaitPromotion(t, replicas)
-	}}}, commonFaults...)
-	g.agrees = func(ctx context.Context, master *testserver.Redis) bool {
-		return !slices.ContainsFunc(s.Sentinels, func(sentinel *testserver.Redis) bool {
-			return sentinelKnows(ctx, g.admins[sentinel], master) < len(s.Replicas)
-		})
-	}
-	return g
+// failOverAfterReturn promotes a replica that was away when the idle Lockers were last used.
+func failOverAfterReturn(g *redisGroup) {
+	replica := g.replicas()[0]
+	g.crash(replica)
+	time.Sleep(4 * time.Second)
+	g.restart(replica)
+	g.awaitOnline(replica)
+	time.Sleep(minIdle)
+	g.failOver()
 }
 
-// sentinelKnows returns how many healthy replicas of master a Sentinel knows.
-func sentinelKnows(ctx context.Context, sentinel *goredis.Client, master *testserver.Redis) (n int) {
-	named := goredis.NewMapStringStringCmd(ctx, "sentinel", "master", testserver.SentinelMaster)
-	replicas := goredis.NewMapStringStringSliceCmd(ctx, "sentinel", "replicas", testserver.SentinelMaster)
-	if sentinel.Process(ctx, named) != nil || sentinel.Process(ctx, replicas) != nil {
-		return 0
+// failOverAgain fails over two or three times, each as soon as the new master has a replica.
+func failOverAgain(g *redisGroup, vary func()) {
+	g.failOver()
+	for range 1 + g.random.IntN(len(g.servers)-1) {
+		g.await("the new master to have a replica", func() bool { return slices.ContainsFunc(g.replicas(), g.isOnline) })
+		g.sleepUpTo(time.Second)
+		vary()
+		g.failOver()
 	}
-	if m := named.Val(); net.JoinHostPort(m["ip"], m["port"]) != master.Addr() || m["flags"] != "master" {
-		return 0
-	}
-	for _, r := range replicas.Val() {
-		if r["flags"] == "slave" && r["master-link-status"] == "ok" && r["master-port"] == named.Val()["port"] {
-			n++
-		}
-	}
-	return n
 }
 
-func startClusterGroup(t *testing.T, _ *rand.Rand) *redisGroup {
-	c := testserver.NeedReplicatedRedisCluster(t, 3, groupOptions("--cluster-node-timeout", "4000"))
-	all := slices.Concat(c.Nodes, c.Replicas)
-	g := newRedisGroup(t, []*testserver.Redis{c.Nodes[0], c.Replicas[0]}, slices.Concat(c.Nodes[1:], c.Replicas[1:])...)
-	g.url = "redis://" + strings.Join(c.Addrs(), ",")
-	g.client = func() goredis.UniversalClient {
-		return goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: c.Addrs()})
-	}
-	for _, option := range []string{"TAKEOVER", "FORCE", ""} {
-		args := []any{"CLUSTER", "FAILOVER", option}
-		if option == "" {
-			args = args[:2]
-		}
-		g.faults = append(g.faults, redisFault{name: fmt.Sprint(args), do: func(t *testing.T, g *redisGroup, _ *rand.Rand) {
-			_, replicas := g.roles(t)
-			expect.Within(t, 2*time.Minute, "a replica to win its election", func() bool { // the server gives an attempt up after 5 s
-				expect.OK(t, g.admins[replicas[0]].Do(t.Context(), args...).Err())
-				return eventually(10*time.Second, func() bool { return g.isMaster(t.Context(), replicas[0]) })
-			})
-		}})
-	}
-	g.faults = append(g.faults, commonFaults...)
-	g.agrees = func(ctx context.Context, master *testserver.Redis) bool {
-		id := g.admins[master].ClusterMyID(ctx).Val()
-		return id != "" && !slices.ContainsFunc(all, func(node *testserver.Redis) bool {
-			nodes := g.admins[node].ClusterNodes(ctx).Val()
-			healthy := strings.Contains(g.admins[node].ClusterInfo(ctx).Val(), "cluster_state:ok") && !strings.Contains(nodes, "fail")
-			return !healthy || !strings.Contains(nodes, "slave "+id)
-		})
-	}
-	return g
-}
-
-func (g *redisGroup) open(t *testing.T) lock.Locker {
-	l, err := lock.Open(t.Context(), g.url)
-	expect.OK(t, err)
-	t.Cleanup(func() { _ = l.Close() })
-	return l
-}
-
-func (g *redisGroup) isMaster(ctx context.Context, server *testserver.Redis) bool {
-	return strings.Contains(g.admins[server].Info(ctx, "replication").Val(), "role:master")
-}
-
-// roles returns the roles in a healthy group.
-func (g *redisGroup) roles(t *testing.T) (master *testserver.Redis, replicas []*testserver.Redis) {
-	for _, server := range g.servers {
-		if g.isMaster(t.Context(), server) {
-			master = server
-		} else {
-			replicas = append(replicas, server)
-		}
-	}
-	return master, replicas
-}
-
-func (g *redisGroup) awaitPromotion(t *testing.T, replicas []*testserver.Redis) {
-	expect.Within(t, 2*time.Minute, "a replica to become the master", func() bool {
-		return slices.ContainsFunc(replicas, func(r *testserver.Redis) bool { return g.isMaster(t.Context(), r) })
-	})
-}
-
-// awaitHealthy returns when there is one master, all other servers have its data, and that is known.
-func (g *redisGroup) awaitHealthy(t *testing.T) {
-	expect.Within(t, 2*time.Minute, "one master with all its replicas", func() bool {
-		time.Sleep(100 * time.Millisecond) // each look takes dozens of requests
-		master, replicas := g.roles(t)
-		if len(replicas) != len(g.servers)-1 {
-			return false
-		}
-		online := strings.Count(g.admins[master].Info(t.Context(), "replication").Val(), "state=online")
-		loading := slices.ContainsFunc(replicas, func(r *testserver.Redis) bool {
-			return !strings.Contains(g.admins[r].Info(t.Context(), "replication").Val(), "master_link_status:up")
-		})
-		return online == len(replicas) && !loading && g.agrees(t.Context(), master)
-	})
+// restartInTurn restarts each server as soon as the last one answers, unless it is to be promoted.
+// The master fails over first, and restarts when awaitSwitch returns.
+func restartInTurn(g *redisGroup, awaitSwitch func()) {
+	old, first := g.master, g.replicas()[0]
+	g.restart(first)
+	g.awaitOnline(first)
+	g.resyncSpare()
+	g.failOver()
+	awaitSwitch()
+	g.sleepUpTo(time.Second)
+	g.restart(old)
 }

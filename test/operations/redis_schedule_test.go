@@ -3,218 +3,249 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
-
 	"sync"
 	"testing"
 	"time"
 
-	goredis "github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/redis"
 )
 
 var (
-	scheduleCount = flag.Int("schedules", 12, "how many failover schedules each Redis set-up plays; 2 with -sample")
+	scheduleCount = flag.Int("schedules", 12, "how many failover schedules each Redis set-up plays; fewer with -sample")
 	firstSeed     = flag.Uint64("seed", 0, "the seed of the first failover schedule; 0 chooses one, or 1 with -sample")
 )
 
 const (
 	faultsPerSchedule = 3
-	schedulesAtOnce   = 8
-	// stopAfter is the longest time between two grants of a busy caller that does not count as a stop.
-	stopAfter = 250 * time.Millisecond
+	// schedulesPerProcessor run at a time. Each takes a tenth of one.
+	schedulesPerProcessor = 4
+	// releaseTimeout is how long after the servers have healed a released name may still be locked.
+	releaseTimeout = 15 * time.Second
+	// maxStop is how long locks may stop during a fault that keeps the master.
+	maxStop = 10 * time.Second
 )
 
-// scheduleResult counts what the callers of schedules have seen.
-type scheduleResult struct {
-	faults, names, twoHolders int
-	played, stopped           time.Duration
+// scheduleKinds say how many schedules of a kind the sample has, and which share of -schedules is played otherwise.
+var scheduleKinds = []struct {
+	name           string
+	sampled, oneIn int
+	play           func(t *testing.T, seed uint64, random *rand.Rand) scheduleResult
+}{
+	{"sentinel", 3, 1, playSentinelSchedule},
+	{"cluster", 2, 1, playClusterSchedule},
+	{"replicas-restart", 1, 4, playReplicaRestarts},
+	{"other-shards", 1, 4, playOtherShards},
+	{"replica-cannot-log-in", 1, 4, playFailedLogin},
 }
 
-// TestFailoverSchedules_Long plays seeded faults while callers take new names and keep them. After
-// each fault a rival tries every name, and must get none.
+// TestFailoverSchedules_Long plays seeded faults on Redis with Sentinels and on a Cluster, while
+// Lockers that are busy, idle and new take names and release some. After each fault a rival tries
+// every name. It must get all that were released, and no other.
 func TestFailoverSchedules_Long(t *testing.T) {
-	count, seed := *scheduleCount, *firstSeed
+	logging.Disable() // go-redis prints lines for each client that asks the Sentinels
+	seed := *firstSeed
 	if *onlySample {
-		count, seed = 2, max(seed, 1)
+		seed = max(seed, 1)
 	} else if seed == 0 {
-		seed = rand.Uint64N(1e9)
+		seed = 1 + rand.Uint64N(1e9)
 	}
 	var (
 		mu      sync.Mutex
 		totals  = make(map[string]scheduleResult)
 		running sync.WaitGroup
-		slots   = make(chan struct{}, schedulesAtOnce)
+		slots   = make(chan struct{}, schedulesPerProcessor*runtime.GOMAXPROCS(0))
 	)
-	for i := range uint64(count) {
-		for setup, start := range map[string]func(*testing.T, *rand.Rand) *redisGroup{"sentinel": startSentinelGroup, "cluster": startClusterGroup} {
+	for _, kind := range scheduleKinds {
+		count := (*scheduleCount + kind.oneIn - 1) / kind.oneIn
+		if *onlySample {
+			count = kind.sampled
+		}
+		for i := range uint64(count) {
+			slots <- struct{}{}
 			running.Go(func() { // t.Parallel would allow only one for each processor, and they mostly wait
-				slots <- struct{}{}
 				defer func() { <-slots }()
-				t.Run(fmt.Sprint(setup, "-", seed+i), func(t *testing.T) {
-					random := rand.New(rand.NewPCG(seed+i, 0))
-					r := playSchedule(t, start(t, random), random)
+				t.Run(fmt.Sprint(kind.name, "-", seed+i), func(t *testing.T) {
+					r := kind.play(t, seed+i, rand.New(rand.NewPCG(seed+i, 0)))
 					mu.Lock()
 					defer mu.Unlock()
-					sum := totals[setup]
-					totals[setup] = scheduleResult{sum.faults + r.faults, sum.names + r.names, sum.twoHolders + r.twoHolders, sum.played + r.played, sum.stopped + r.stopped}
+					totals[kind.name] = totals[kind.name].plus(r)
 				})
 			})
 		}
 	}
 	running.Wait()
-	for setup, r := range totals {
-		fmt.Printf("%s, -seed=%d -schedules=%d: %d faults, %d of %d names had two holders, %.0f of %.0f s were without a grant\n",
-			setup, seed, count, r.faults, r.twoHolders, r.names, r.stopped.Seconds(), r.played.Seconds())
+	for _, name := range slices.Sorted(maps.Keys(totals)) {
+		fmt.Printf("%s, -seed=%d: %d faults, %v\n", name, seed, totals[name].faults, totals[name])
 	}
 }
 
-func playSchedule(t *testing.T, g *redisGroup, random *rand.Rand) (r scheduleResult) {
-	own := g.client()
-	t.Cleanup(func() { _ = own.Close() })
-	busy, ownClient, idle := g.open(t), openOnClient(t, own), g.open(t)
-	for i := range faultsPerSchedule {
-		f := g.faults[random.IntN(len(g.faults))]
-		if i == 0 { // so that every schedule has the fault that loses most locks
-			f = g.faults[0]
-		}
-		g.awaitHealthy(t)
-		began := time.Now()
-		ctx, stop := context.WithCancel(t.Context())
-		w := &workload{ctx: ctx, prefix: fmt.Sprint(i, " ", f.name), holders: make(map[string]string)}
-		w.call("a busy Locker", 0, 10*time.Millisecond, use(busy))
-		w.call("a Locker on a user's client", 0, 20*time.Millisecond, use(ownClient))
-		var opened []lock.Locker
-		w.call("a new Locker", 0, 100*time.Millisecond, func(ctx context.Context, f func(lock.Locker)) {
-			if l, err := lock.Open(ctx, g.url); err == nil { // it fails while there is no master
-				f(l)
-				opened = append(opened, l) // Close would release its lock
-			}
-		})
-		before := 1200*time.Millisecond + time.Duration(random.Int64N(int64(time.Second)))
-		w.call("an idle Locker", before+time.Duration(random.Int64N(int64(time.Second))), 20*time.Millisecond, use(idle))
-		time.Sleep(before)
-		f.do(t, g, random)
-		g.awaitHealthy(t)
-		w.awaitGrants(t)
-		stop()
-		w.callers.Wait()
-		stopped, longest := w.stops("a busy Locker")
-		r = scheduleResult{r.faults + 1, r.names + len(w.holders), r.twoHolders + w.tryAll(t, g.open(t)), r.played + time.Since(began), r.stopped + stopped}
-		for _, l := range opened {
-			expect.OK(t, l.Close())
-		}
-		t.Logf("%s: %d names, %.1f s without a grant, %d calls failed: %v", f.name, len(w.holders), stopped.Seconds(), len(w.failures), w.failures[:min(len(w.failures), 2)])
-		if f.keepsMaster && longest > 10*time.Second {
-			t.Errorf("%s stopped locks for %v", f.name, longest)
+// scheduleResult counts what the callers have seen.
+type scheduleResult struct {
+	faults                   int
+	names, twoHolders        int
+	calls, failed            int
+	releases, lost           int
+	played, stopped, longest time.Duration
+
+	// Faults in which Redis has promoted a server that lacked data, and the locks and releases lost to that.
+	dataLosses, unpreventable int
+}
+
+func (r scheduleResult) plus(o scheduleResult) scheduleResult {
+	return scheduleResult{
+		faults: r.faults + o.faults,
+		names:  r.names + o.names, twoHolders: r.twoHolders + o.twoHolders,
+		calls: r.calls + o.calls, failed: r.failed + o.failed,
+		releases: r.releases + o.releases, lost: r.lost + o.lost,
+		played: r.played + o.played, stopped: r.stopped + o.stopped, longest: max(r.longest, o.longest),
+		dataLosses: r.dataLosses + o.dataLosses, unpreventable: r.unpreventable + o.unpreventable,
+	}
+}
+
+func (r scheduleResult) String() string {
+	text := fmt.Sprintf("%d of %d names had two holders, %d of %d calls failed, %d of %d releases were lost, %.1f of %.0f s were without a grant (%.1f s at a time)",
+		r.twoHolders, r.names, r.failed, r.calls, r.lost, r.releases, r.stopped.Seconds(), r.played.Seconds(), r.longest.Seconds())
+	if r.dataLosses > 0 {
+		text += fmt.Sprintf("; in %d faults Redis promoted a server that lacked data, which lost %d more locks and releases", r.dataLosses, r.unpreventable)
+	}
+	return text
+}
+
+// faultsOf returns a seed's faults, and the number of replicas. Consecutive seeds play all faults in turn.
+func faultsOf[G any](all []redisFault[G], seed uint64, random *rand.Rand) (faults []redisFault[G], replicas int) {
+	replicas = 1 + random.IntN(2)
+	for i := range uint64(faultsPerSchedule) {
+		f := all[((seed-1)*faultsPerSchedule+i)%uint64(len(all))]
+		if faults = append(faults, f); f.needsSpare {
+			replicas = 2
 		}
 	}
+	random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
+	return faults, replicas
+}
+
+func playSentinelSchedule(t *testing.T, seed uint64, random *rand.Rand) scheduleResult {
+	faults, replicas := faultsOf(sentinelFaults, seed, random)
+	g := startSentinelGroup(t, random, replicas)
+	return playSchedule(g.redisGroup, faults, func(f redisFault[*sentinelGroup]) {
+		g.chooseLeader()
+		f.do(g)
+	})
+}
+
+func playClusterSchedule(t *testing.T, seed uint64, random *rand.Rand) scheduleResult {
+	faults, replicas := faultsOf(clusterFaults, seed, random)
+	g := startClusterGroup(t, random, replicas)
+	return playSchedule(g.redisGroup, faults, func(f redisFault[*clusterGroup]) {
+		g.chooseOption()
+		f.do(g)
+	})
+}
+
+func playSchedule[G any](g *redisGroup, faults []redisFault[G], play func(redisFault[G])) (total scheduleResult) {
+	w := newWorkload(g, 0)
+	w.addIdle()
+	g.awaitHealthy()
+	w.addBusy(busyCaller, g.open(busyCaller))
+	w.addUsersClient()
+	w.addNew()
+	w.addReleases()
+	for _, f := range faults {
+		w.resting.Store(false)
+		time.Sleep(2 * time.Second)
+		g.sleepUpTo(time.Second)
+		g.timeline.add("FAULT: %s", f.name)
+		play(f)
+		g.awaitHealthy()
+		w.awaitGrants(busyCaller, clientCaller, newCaller)
+		w.resting.Store(true)
+		r := g.judge(f.name, w.collect())
+		if f.keepsMaster && r.longest > maxStop {
+			g.Errorf("%s: locks stopped for %v", f.name, r.longest)
+		}
+		total = total.plus(r)
+	}
+	return total
+}
+
+// judge fails the test if a lock or a release of a fault's calls is lost. The servers must be healthy.
+func (g *redisGroup) judge(fault string, calls lockCalls) scheduleResult {
+	defer calls.close()
+	r := scheduleResult{faults: 1, names: len(calls.kept), calls: len(calls.all), failed: len(calls.failed()), releases: len(calls.released)}
+	r.played = time.Since(calls.all[0].began)
+	r.stopped, r.longest = calls.stops()
+
+	rival, err := g.openLocker(g.Context(), "the rival")
+	g.must(err)
+	defer rival.Close()
+	twoHolders, _ := g.tryAll(rival, calls.kept)
+	locked := calls.released
+	eventually(releaseTimeout, func() bool {
+		_, locked = g.tryAll(rival, locked)
+		return len(locked) == 0
+	})
+
+	if g.lostWitness() {
+		r.dataLosses, r.unpreventable = 1, len(twoHolders)+len(locked)
+	} else {
+		r.twoHolders, r.lost = len(twoHolders), len(locked)
+		g.failFor(fault, "names have two holders", twoHolders)
+		g.failFor(fault, "releases are lost", locked)
+	}
+	g.timeline.add("%v", r)
+	g.Logf("%s: %v", fault, r)
 	return r
 }
 
-func openOnClient(t *testing.T, client goredis.UniversalClient) lock.Locker {
-	l, err := redis.New(t.Context(), client, redis.Options{})
-	expect.OK(t, err)
-	t.Cleanup(func() { _ = l.Close() })
-	return l
-}
-
-// A lockerSource calls f with a Locker, if it has one.
-type lockerSource func(ctx context.Context, f func(lock.Locker))
-
-func use(l lock.Locker) lockerSource { return func(_ context.Context, f func(lock.Locker)) { f(l) } }
-
-// workload has callers that take a new name again and again, and release none.
-type workload struct {
-	ctx     context.Context
-	prefix  string
-	callers sync.WaitGroup
-
-	mu       sync.Mutex
-	holders  map[string]string      // the caller, by name
-	grants   map[string][]time.Time // by caller
-	failures []error
-}
-
-// call starts a caller.
-func (w *workload) call(caller string, after, every time.Duration, source lockerSource) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.grants == nil {
-		w.grants = make(map[string][]time.Time)
-	}
-	w.grants[caller] = nil
-	w.callers.Go(func() {
-		for n, pause := 0, after; ; n, pause = n+1, every {
-			select {
-			case <-w.ctx.Done():
-				return
-			case <-time.After(pause):
-			}
-			source(w.ctx, func(l lock.Locker) {
-				name := fmt.Sprint(w.prefix, ", ", caller, ", ", n)
-				_, err := l.TryAcquire(w.ctx, name, lock.TTL(time.Hour), lock.NoRenew())
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				if err == nil {
-					w.holders[name], w.grants[caller] = caller, append(w.grants[caller], time.Now())
-				} else if w.ctx.Err() == nil {
-					w.failures = append(w.failures, err)
+// tryAll has the rival try the name of each call.
+func (g *redisGroup) tryAll(rival lock.Locker, calls []lockCall) (free, held []lockCall) {
+	ctx, cancel := context.WithTimeout(g.Context(), time.Minute)
+	defer cancel()
+	answers := make([]error, len(calls))
+	var trying errgroup.Group
+	trying.SetLimit(32)
+	for i, c := range calls {
+		trying.Go(func() error {
+			for ; ctx.Err() == nil; time.Sleep(busyInterval) {
+				if _, answers[i] = rival.TryAcquire(ctx, c.name, lock.NoRenew()); answers[i] == nil || errors.Is(answers[i], lock.ErrHeld) {
+					return nil
 				}
-			})
-		}
-	})
-}
-
-// awaitGrants returns when every caller has got another lock.
-func (w *workload) awaitGrants(t *testing.T) {
-	since := time.Now()
-	expect.Within(t, time.Minute, "every caller to get a lock after "+w.prefix, func() bool {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		for _, times := range w.grants {
-			if !slices.ContainsFunc(times, since.Before) {
-				return false
 			}
-		}
-		return true
-	})
-}
-
-// stops returns for how long a caller got no lock, in all and at a time.
-func (w *workload) stops(caller string) (total, longest time.Duration) {
-	times := w.grants[caller]
-	for i := 1; i < len(times); i++ {
-		if gap := times[i].Sub(times[i-1]); gap > stopAfter {
-			total, longest = total+gap, max(longest, gap)
-		}
-	}
-	return total, longest
-}
-
-// tryAll fails the test if rival gets any of the names, and returns how many it got.
-func (w *workload) tryAll(t *testing.T, rival lock.Locker) (got int) {
-	byCaller := make(map[string]int)
-	for name, caller := range w.holders {
-		expect.Within(t, time.Minute, "an answer for "+name, func() bool {
-			_, err := rival.TryAcquire(t.Context(), name, lock.NoRenew())
-			if err == nil {
-				got++
-				byCaller[caller]++
-			}
-			return err == nil || errors.Is(err, lock.ErrHeld)
+			return fmt.Errorf("the rival has no answer for %s: %w", c.name, errors.Join(ctx.Err(), answers[i]))
 		})
 	}
-	if got > 0 {
-		t.Errorf("%s: %d of %d names have two holders: %v", w.prefix, got, len(w.holders), byCaller)
+	g.must(trying.Wait())
+	for i, c := range calls {
+		if answers[i] == nil {
+			free = append(free, c)
+		} else {
+			held = append(held, c)
+		}
 	}
-	return got
+	return free, held
+}
+
+// failFor fails the test if there are any calls, which have the problem.
+func (g *redisGroup) failFor(fault, problem string, calls []lockCall) {
+	if len(calls) == 0 {
+		return
+	}
+	byCaller := make(map[string]int)
+	for _, c := range calls {
+		byCaller[c.caller]++
+		g.timeline.addAt(c.ended, "!! %s: %v", problem, c)
+	}
+	g.Errorf("%s: %d %s: %v; the first is %v (%v)", fault, len(calls), problem, byCaller, calls[0], cmp.Or[any](calls[0].err, "no error"))
 }

@@ -76,11 +76,17 @@ func startStallMeter(t *testing.T, syncFile func() error) *stallMeter {
 func (m *stallMeter) overdue() time.Duration { return max(0, time.Since(m.lastProbe)-probeInterval) }
 
 // longestSince counts only the part of a stall that came after began, also of one that still lasts.
-func (m *stallMeter) longestSince(began time.Time) (longest time.Duration) {
+func (m *stallMeter) longestSince(began time.Time) time.Duration {
+	return m.longestBetween(began, time.Now())
+}
+
+// longestBetween counts only the part of a stall that came between two times.
+func (m *stallMeter) longestBetween(began, ended time.Time) (longest time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range append(slices.Clip(m.probes), probe{time.Now(), m.overdue()}) {
-		longest = max(longest, min(p.stall, p.end.Sub(began)))
+		stallBegan := p.end.Add(-p.stall)
+		longest = max(longest, min(p.stall, p.end.Sub(began), ended.Sub(stallBegan), ended.Sub(began)))
 	}
 	return longest
 }
