@@ -12,9 +12,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/feature/jobrun"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/testrig/golden"
-	"github.com/interlock-go/lock/once"
 )
 
 var period = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -41,13 +41,10 @@ func TestRecordAndDetach_OverWriteBudget(t *testing.T) {
 	s, l := openStore(t, startMock(t).url(t, fixedToken))
 	deploy, err := l.Acquire(bounded(t), "deploy", lock.Detachable())
 	must(t, err)
-	must(t, once.Do(bounded(t), l, "job", period, func(context.Context, once.Run) error {
-		s.leases.budget.spend(2 * bytesPerMinute)
-		return nil
-	}))
+	runJob(t, l, "job", func() { s.leases.budget.spend(2 * bytesPerMinute) })
 	_, err = deploy.Detach(bounded(t), time.Hour)
 	must(t, err)
-	if last, err := once.Last(bounded(t), l, "job"); err != nil || !last.Equal(period) || !s.leases.budget.isSpent() {
+	if last, err := jobrun.Last(bounded(t), l, "job"); err != nil || !last.Equal(period) || !s.leases.budget.isSpent() {
 		t.Errorf("the record is %v: %v; the budget is spent: %v", last, err, s.leases.budget.isSpent())
 	}
 	if got := s.Namespace(); got != "shop/interlock/" {
@@ -70,17 +67,17 @@ func (c cluster) records(t *testing.T) {
 	key := lease.SuccessKey("records", name)
 	_, err := s.leases.Write(bounded(t), []lease.Change{{Key: key, Data: "yesterday", KeepUntil: time.UnixMilli(driver.MaxRecord)}})
 	must(t, err)
-	_, err = once.Last(bounded(t), l, name)
+	_, err = jobrun.Last(bounded(t), l, name)
 	wantError(t, err, lock.ErrRefused, "interlock forget")
 	for e, err := range lock.List(bounded(t), l, "") {
 		t.Errorf("List yields %+v, %v", e, err)
 	}
-	must(t, once.Remove(bounded(t), l, name))
-	must(t, once.Do(bounded(t), l, name, period, func(context.Context, once.Run) error { return nil }))
+	must(t, jobrun.Remove(bounded(t), l, name))
+	runJob(t, l, name, func() {})
 
 	// This is what a sweep would delete in the year 9000.
 	page, _, err := s.leases.page(bounded(t), labelPrefix+"="+prefixLabel(key)+","+labelKeepUntil+"<221845392000", "")
-	if last, lastErr := once.Last(bounded(t), l, name); err != nil || len(page.Items) > 0 || !last.Equal(period) {
+	if last, lastErr := jobrun.Last(bounded(t), l, name); err != nil || len(page.Items) > 0 || !last.Equal(period) {
 		t.Errorf("the record is %v (%v), and a sweep finds %v (%v)", last, lastErr, page.Items, err)
 	}
 }
@@ -113,4 +110,13 @@ func (c cluster) watchHolders(t *testing.T) {
 	if cancel(); !errors.Is(<-ended, context.Canceled) || len(calls) > 0 {
 		t.Errorf("Watch did not end with its ctx, or reported %d renewals", len(calls))
 	}
+}
+
+// runJob stands for once.Do. Importing package once would make this store's users download the cron parser.
+func runJob(t *testing.T, l lock.Locker, name string, work func()) {
+	t.Helper()
+	warn := func(_ jobrun.Event, text string) { t.Log(text) }
+	a, err := jobrun.Job{Locker: l, Name: name, Scheduled: period, Started: time.Now(), Wait: true, Warn: warn}.Begin(bounded(t))
+	must(t, err)
+	must(t, a.Run(bounded(t), func(context.Context) error { work(); return nil }))
 }

@@ -13,6 +13,7 @@
 //     begin, or has begun and may still start.
 //
 // The caller does the work, calls [Attempt.Record] if that succeeded, and releases the locks.
+// [Attempt.Run] does that for a function.
 package jobrun
 
 import (
