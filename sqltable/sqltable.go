@@ -97,10 +97,15 @@ type Options struct {
 // or the database pauses for a few seconds, the Locker waits for another one like any caller, and
 // its locks can expire. So if long work can fill db, give the Locker a *sql.DB of its own.
 //
-// db must use autocommit, and an in-memory SQLite database is refused. With MySQL's driver, set
-// interpolateParams=true to save a round trip, and on MySQL itself innodb_lock_wait_timeout=1, so
-// that calls can share a commit. Before MySQL 8.0 and MariaDB 10.6, or with binlog_format=STATEMENT,
-// only renewals do, and Close can release no more than a few thousand locks in time.
+// db must use autocommit, and an in-memory SQLite database is refused. A transaction that was left open
+// on a connection in db is rolled back. If a driver or its wrapper hides whether there is one, each
+// write is followed by a COMMIT instead, which costs a round trip. pgx, lib/pq, bun's pgdriver and
+// MySQL's driver need none, also inside a wrapper that has their connection as a field.
+//
+// With MySQL's driver, set interpolateParams=true to save a round trip, and on MySQL itself
+// innodb_lock_wait_timeout=1, so that calls can share a commit. Before MySQL 8.0 and MariaDB 10.6,
+// or with binlog_format=STATEMENT, only renewals do, and Close can release no more than a few
+// thousand locks in time.
 //
 // Drivers cancel a statement that times out, which can crash PgBouncer 1.18 while Postgres
 // restarts.

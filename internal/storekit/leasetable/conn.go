@@ -46,7 +46,7 @@ func Borrow(db *sql.DB) Source {
 	}}
 }
 
-// Conn runs statements, each in its own transaction. Arguments are strings and int64s.
+// Conn runs statements. Arguments are strings and int64s.
 type Conn interface {
 	// Query calls row for each row of the result.
 	Query(ctx context.Context, row func(Scanner) error, query string, args ...any) error
@@ -55,6 +55,8 @@ type Conn interface {
 	Ping(ctx context.Context) error
 	// Broken reports whether the connection is known to be closed. It sends nothing.
 	Broken() bool
+	// TxStatus returns the status in the server's last reply. It sends nothing.
+	TxStatus() TxStatus
 	// Socket returns the connection of package dialer, or nil.
 	Socket() net.Conn
 	// Release closes the connection. A borrowed one goes back to its pool, unless discard is set.
@@ -109,6 +111,15 @@ func (c SQLConn) Broken() bool {
 		}
 		return nil
 	}) != nil
+}
+
+// TxStatus implements [Conn].
+func (c SQLConn) TxStatus() (status TxStatus) {
+	_ = c.Conn.Raw(func(conn any) error { // it fails only if the connection is closed
+		status = txStatusOf(conn)
+		return nil
+	})
+	return status
 }
 
 // Socket implements [Conn].

@@ -17,6 +17,8 @@ type Dialect struct {
 	ifAbsent   string // ends an INSERT
 	grant      string // with the table and the user; "" if the database has no users
 
+	// commitIfOpen commits an open transaction. Without one it causes no warning in the server's log.
+	commitIfOpen string
 	// server selects the default schema, the user, why the server is unusable, why commits are not
 	// durable, and whether the server has the roles of package webroles.
 	server string
@@ -46,6 +48,8 @@ var Postgres = &Dialect{
 	columns:  `name text COLLATE "C" PRIMARY KEY, version bigint NOT NULL, keep_until bigint NOT NULL, record text NOT NULL, UNIQUE (keep_until, name)`,
 	ifAbsent: "ON CONFLICT DO NOTHING",
 	grant:    `GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s`,
+
+	commitIfOpen: "BEGIN; COMMIT",
 	// Neon runs without fsync: its synchronous standby, walproposer, confirms what is on disk.
 	server: `SELECT 'public', quote_ident(current_user), '',
 		CASE WHEN current_setting('fsync') = 'on' OR current_setting('synchronous_standby_names') = 'walproposer' THEN ''
@@ -77,6 +81,8 @@ var MySQL = &Dialect{
 	columns:  "name VARBINARY(2000) PRIMARY KEY, version BIGINT NOT NULL, keep_until BIGINT NOT NULL, record MEDIUMBLOB NOT NULL, KEY (keep_until)",
 	ifAbsent: "ON DUPLICATE KEY UPDATE version = version",
 	grant:    "GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s",
+
+	commitIfOpen: "COMMIT",
 	server: `SELECT COALESCE(DATABASE(), ''), CONCAT(QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', 1)), '@', QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1))),
 		IF(@@autocommit, '', 'autocommit is off: add autocommit=1 to the DSN'),
 		CASE WHEN @@innodb_flush_log_at_trx_commit NOT IN (1, 3) THEN 'innodb_flush_log_at_trx_commit is not 1'

@@ -30,6 +30,7 @@ const (
 	classOther               // another connection may do better
 	classConflict            // the statement was rolled back
 	classRowLock             // it was rolled back after it had waited for a row
+	classCommit              // see errCommit
 	classReadOnly
 	classNoTable
 	classStatementCache
@@ -54,6 +55,8 @@ func (d *Dialect) classOf(err error) errorClass {
 	switch {
 	case err == nil:
 		return classNone
+	case errors.Is(err, errCommit):
+		return classCommit
 	case errors.Is(err, errReadOnly):
 		return classReadOnly
 	case d == SQLite && sqliteBusy.MatchString(err.Error()):
@@ -62,7 +65,11 @@ func (d *Dialect) classOf(err error) errorClass {
 		return classNoTable
 	}
 	for _, code := range []string{errclass.SQLState(err), "#" + strconv.Itoa(errclass.MySQLNumber(err))} {
-		if class, ok := errorClasses[code]; ok {
+		class, ok := errorClasses[code]
+		if class == classConflict && d == Postgres && !errclass.RolledBackInPostgres(err) {
+			return classOther
+		}
+		if ok {
 			return class
 		}
 	}
@@ -92,13 +99,23 @@ func (t *table) judgeLogin(err error) error {
 	}
 	err = errclass.PostgresLogin(err)
 	// Under sslmode=prefer lib/pq drops the error of a TLS handshake, and goes on in plain text.
-	if errclass.SQLState(err) == "28000" && t.encrypted && pqPlainText.MatchString(err.Error()) {
-		return fmt.Errorf("%w: the TLS handshake failed, and then: %s", driver.ErrUnavailable, pqPlainText.FindString(err.Error()))
+	if errclass.SQLState(err) != "28000" || !t.encrypted {
+		return err
+	}
+	for _, refusal := range pqHostRefusal.FindAllString(err.Error(), -1) {
+		if !namesTLS.MatchString(refusal) {
+			return fmt.Errorf("%w: the TLS handshake may have failed, and then: %s", driver.ErrUnavailable, refusal)
+		}
 	}
 	return err
 }
 
-var pqPlainText = regexp.MustCompile(`pq: .*(no encryption|SSL off)`)
+// Only its text says whether a connection that pg_hba.conf refuses had TLS. The server may translate
+// that, and the refusal then counts as temporary.
+var (
+	pqHostRefusal = regexp.MustCompile(`pq: .*pg_hba\.conf.*`)
+	namesTLS      = regexp.MustCompile(`SSL (encryption|on)`)
+)
 
 func (t *table) classifyError(err error) error {
 	if err == nil {

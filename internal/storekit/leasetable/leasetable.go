@@ -1,5 +1,5 @@
 // Package leasetable keeps the records of package lease in a SQL table. Every statement
-// commits by itself and leaves no session state, so any pooler will do.
+// is a transaction of its own and leaves no session state, so any pooler will do.
 //
 // Packages sqltable, postgres and mysql give it connections, as a [Source].
 package leasetable

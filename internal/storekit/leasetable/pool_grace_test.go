@@ -31,6 +31,7 @@ func (c *slowConn) Exec(ctx context.Context, statement string, _ ...any) (int64,
 
 func (c *slowConn) Ping(context.Context) error { return nil }
 func (c *slowConn) Broken() bool               { return c.broken.Load() }
+func (c *slowConn) TxStatus() TxStatus         { return TxIdle }
 func (c *slowConn) Socket() net.Conn           { return nil }
 func (c *slowConn) Release(bool)               {}
 

@@ -87,6 +87,9 @@ func (t *table) updateBatch(ctx context.Context, updates []rowUpdate) error {
 			err = row.Scan(&o.key, &o.updated)
 			return o, err
 		}, statement, args...)
+		if err == nil && conn.TxStatus() == TxUnknown { // queryOn takes the statement for a read
+			err = t.commit(ctx, conn, true)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -35,7 +35,9 @@ func (t *table) checkServer(ctx context.Context) error {
 	case t.name.schema == "":
 		return fmt.Errorf("%w: no database is selected: name one, as in mysql+table://user@host/database", driver.ErrInvalid)
 	case t.dialect == Postgres:
-		err = t.checkPostgres(ctx)
+		if err = t.checkPostgres(ctx); err == nil {
+			err = t.checkTransactions(ctx)
+		}
 	case t.dialect == MySQL:
 		err = t.checkMySQL(ctx)
 	}

@@ -32,16 +32,20 @@ func (t *table) withConn[T any](ctx context.Context, f func(Conn) (T, error)) (T
 				t.pool.put(m)
 				return result, ctx.Err()
 			}
-			result, err = f(m.Conn)
-			switch t.dialect.classOf(err) {
-			case classReadOnly:
+			if err = t.rollBackInherited(ctx, m.Conn); err == nil {
+				result, err = f(m.Conn)
+			}
+			switch class := t.dialect.classOf(err); {
+			case class == classReadOnly:
 				if t.pool.drop(m); limit == 0 {
 					limit = t.triesForPrimary()
 				}
 				if tries < limit {
 					continue
 				}
-			case classOther:
+			case class == classCommit, err != nil && m.TxStatus().needsCommit():
+				t.pool.drop(m)
+			case class == classOther:
 				t.pool.putFailed(m)
 				if tries == 1 && t.pool.shared == nil && errors.Is(err, sqldriver.ErrBadConn) {
 					continue // nothing was sent. Not every driver of an application keeps that promise
@@ -73,7 +77,10 @@ func (t *table) queryOn[T any](ctx context.Context, conn Conn, scan func(Scanner
 		rows = append(rows, value)
 		return err
 	}, statement, args...)
-	return rows, err
+	if err != nil {
+		return nil, err
+	}
+	return rows, t.commit(ctx, conn, false)
 }
 
 func (t *table) query[T any](ctx context.Context, scan func(Scanner) (T, error), statement string, args ...any) ([]T, error) {
@@ -87,7 +94,11 @@ func scanOne[T any](row Scanner) (value T, err error) {
 
 func (t *table) execOn(ctx context.Context, conn Conn, statement string, args ...any) (int64, error) {
 	statement, args = t.bind(statement, args)
-	return conn.Exec(ctx, statement, args...)
+	changed, err := conn.Exec(ctx, statement, args...)
+	if err != nil {
+		return 0, err
+	}
+	return changed, t.commit(ctx, conn, true)
 }
 
 func (t *table) exec(ctx context.Context, statement string, args ...any) error {

@@ -32,6 +32,7 @@ type table struct {
 	missing        bool   // there is no table, and this store only inspects
 	hasWebRoles    bool   // see package webroles
 	literals       bool   // the driver gets arguments in the statement's text
+	checksTx       bool   // readOnlyIf is also true in an open transaction
 	encrypted      bool   // such a driver reached Postgres with TLS
 	keyedByName    bool   // name is the primary key of MySQL's table
 	skipsLocked    bool   // MySQL has SKIP LOCKED

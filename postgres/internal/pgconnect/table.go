@@ -209,6 +209,13 @@ func (c *tableConn) Ping(ctx context.Context) error { return c.conn.Ping(ctx) }
 func (c *tableConn) Broken() bool                   { return c.conn.IsClosed() }
 func (c *tableConn) Socket() net.Conn               { return c.conn.PgConn().Conn() }
 
+func (c *tableConn) TxStatus() leasetable.TxStatus {
+	if c.conn.IsClosed() {
+		return leasetable.TxUnknown
+	}
+	return leasetable.PostgresTxStatus(uint64(c.conn.PgConn().TxStatus()))
+}
+
 func (c *tableConn) Release(bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*cancelTimeout)
 	defer cancel()
