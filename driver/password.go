@@ -8,7 +8,7 @@ import (
 )
 
 var (
-	loginRefused  = regexp.MustCompile(`user (or|and) password|using password|auth error`) // the last two are MySQL's and MongoDB's
+	loginRefused  = regexp.MustCompile(`user (or|and) password|Error 1045\b|auth error`) // the last two are MySQL's and MongoDB's
 	wholeVariable = regexp.MustCompile(`^\$[{(]?[A-Z_][A-Z0-9_]*[})]?$`)
 )
 

@@ -56,6 +56,9 @@ func (s *session) receive(m pgproto3.BackendMessage) error {
 	case *pgproto3.ErrorResponse:
 		x.err = pgconn.ErrorResponseToPgError(m)
 	case *pgproto3.ReadyForQuery: // only now has the transaction committed, and its tokens with it
+		if m.TxStatus != 'I' {
+			return errOpenTransaction
+		}
 		return s.finish(x)
 	}
 	return nil

@@ -89,7 +89,7 @@ func (s settings) remedy(text string) string {
 		return "locks need the primary: remove target_session_attrs"
 	case says("expects TLS", "lookup ", "wrong user or password"): // these name their cause
 		return ""
-	case says(", no encryption", ", SSL off", "SSL required"):
+	case says(", no encryption", ", SSL off", "SSL required"), says("pg_hba.conf") && !says("SSL"): // Postgres may translate the first two
 		return "if the server requires TLS, use " + s.withTLS
 	case strings.HasSuffix(text, noTLS): // elsewhere, sslmode=prefer has gone on without TLS
 		return "turn on TLS at the server; " + s.plain + " connects without encryption"

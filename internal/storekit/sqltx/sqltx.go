@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // Tx is fence.Tx and postgres.SQLTx.
@@ -49,15 +50,17 @@ func Inside(wrapper any, pkgPath string) (*sql.Tx, bool) {
 	return nil, false
 }
 
-// noArguments matches what Postgres and pgx say about a statement that has lost its arguments.
-var noArguments = regexp.MustCompile(`42P02|there is no parameter \$|expected \d+ arguments, got 0|insufficient arguments`)
+// noArguments matches what pgx says about a statement that has lost its arguments.
+var noArguments = regexp.MustCompile(`expected \d+ arguments, got 0|insufficient arguments`)
 
 // Explain adds the cause to the error of one of our statements, where the driver does not name it.
 func Explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if !errors.Is(err, lock.ErrHeld) && noArguments.MatchString(err.Error()) { // ErrHeld quotes a name
+	const undefinedParameter = "42P02"
+	lostArguments := errclass.SQLState(err) == undefinedParameter || noArguments.MatchString(err.Error())
+	if lostArguments && !errors.Is(err, lock.ErrHeld) { // ErrHeld quotes a name
 		return fmt.Errorf("%w: the transaction's wrapper drops arguments, so pass the *sql.Tx inside it: %w", lock.ErrInvalid, err)
 	}
 	ended := ctx.Err()
