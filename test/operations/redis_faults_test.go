@@ -69,6 +69,16 @@ var sentinelFaults = slices.Concat([]redisFault[*sentinelGroup]{
 		resume()
 	}},
 
+	{name: "the new master and its Sentinel stall twice during a slow promotion", do: func(g *sentinelGroup) {
+		finish := g.holdPromotion()
+		for _, before := range []time.Duration{200 * time.Millisecond, 3 * time.Second} {
+			time.Sleep(before)
+			resume := g.freeze(g.master, g.leader)
+			time.Sleep(1200 * time.Millisecond)
+			resume()
+		}
+		finish()
+	}},
 	{name: "SENTINEL FAILOVER", do: func(g *sentinelGroup) { g.failOver() }},
 	{name: "the new master freezes during its promotion", do: func(g *sentinelGroup) {
 		finish := g.holdPromotion()

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -25,11 +26,12 @@ import (
 var (
 	scheduleCount = flag.Int("schedules", 12, "how many failover schedules each Redis set-up plays; fewer with -sample")
 	firstSeed     = flag.Uint64("seed", 0, "the seed of the first failover schedule; 0 chooses one, or 1 with -sample")
+	onlyFault     = flag.String("fault", "", "play only the faults whose names contain this `text`")
 )
 
 const (
 	faultsPerSchedule = 3
-	// schedulesPerProcessor run at a time. Each takes a tenth of one.
+	// schedulesPerProcessor run at a time. Each takes up to a fifth of one.
 	schedulesPerProcessor = 4
 	// releaseTimeout is how long after the servers have healed a released name may still be locked.
 	releaseTimeout = 15 * time.Second
@@ -124,7 +126,11 @@ func (r scheduleResult) String() string {
 }
 
 // faultsOf returns a seed's faults, and the number of replicas. Consecutive seeds play all faults in turn.
-func faultsOf[G any](all []redisFault[G], seed uint64, random *rand.Rand) (faults []redisFault[G], replicas int) {
+func faultsOf[G any](t *testing.T, all []redisFault[G], seed uint64, random *rand.Rand) (faults []redisFault[G], replicas int) {
+	all = slices.DeleteFunc(slices.Clone(all), func(f redisFault[G]) bool { return !strings.Contains(f.name, *onlyFault) })
+	if len(all) == 0 {
+		t.Skipf("no fault's name contains %q", *onlyFault)
+	}
 	replicas = 1 + random.IntN(2)
 	for i := range uint64(faultsPerSchedule) {
 		f := all[((seed-1)*faultsPerSchedule+i)%uint64(len(all))]
@@ -137,7 +143,7 @@ func faultsOf[G any](all []redisFault[G], seed uint64, random *rand.Rand) (fault
 }
 
 func playSentinelSchedule(t *testing.T, seed uint64, random *rand.Rand) scheduleResult {
-	faults, replicas := faultsOf(sentinelFaults, seed, random)
+	faults, replicas := faultsOf(t, sentinelFaults, seed, random)
 	g := startSentinelGroup(t, random, replicas)
 	return playSchedule(g.redisGroup, faults, func(f redisFault[*sentinelGroup]) {
 		g.chooseLeader()
@@ -146,7 +152,7 @@ func playSentinelSchedule(t *testing.T, seed uint64, random *rand.Rand) schedule
 }
 
 func playClusterSchedule(t *testing.T, seed uint64, random *rand.Rand) scheduleResult {
-	faults, replicas := faultsOf(clusterFaults, seed, random)
+	faults, replicas := faultsOf(t, clusterFaults, seed, random)
 	g := startClusterGroup(t, random, replicas)
 	return playSchedule(g.redisGroup, faults, func(f redisFault[*clusterGroup]) {
 		g.chooseOption()
