@@ -165,7 +165,7 @@ func (st *store) checkPrimaries(ctx context.Context) (all []checkup.Finding) {
 	o.OnDial = func(addr string) { dialed[addr] = true }
 	o.OnLogin = func(addr string) { reached[addr] = true }
 	o.Validate = func(ctx context.Context, c pgconnect.Candidate) error {
-		if id, err := primaryID(ctx, c.Conn); err == nil {
+		if id, err := primaryID(ctx, c.Conn, ""); err == nil {
 			primaries[id] = c.Addr
 		}
 		return pgconnect.ErrSkipped

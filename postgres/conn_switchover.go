@@ -17,6 +17,7 @@ import (
 
 // After a switchover the old primary may stay up. New processes then take locks at the new
 // primary, so running processes must leave the old primary although their sessions still work.
+// This file finds a host name or a proxy that has moved. For a listed standby, see conn_promotion.go.
 
 // probeInterval is the longest pause between two checks of where a new connection leads.
 const probeInterval = 10 * time.Second
@@ -54,7 +55,7 @@ func (st *store) probe() {
 	var server string
 	o := queryOptions()
 	o.Validate = func(ctx context.Context, c pgconnect.Candidate) (err error) {
-		server, err = primaryID(ctx, c.Conn)
+		server, err = primaryID(ctx, c.Conn, "")
 		return err
 	}
 	conn, err := st.connector.ConnectInOrder(st.life, o)
@@ -89,9 +90,10 @@ func (st *store) stopIfMoved(sessions []*session) {
 	}
 }
 
-// primaryID returns the serverID, or errReplica.
-func primaryID(ctx context.Context, c *pgconn.PgConn) (string, error) {
-	row, err := pgconnect.QueryRow(ctx, c, "SELECT "+serverID+" WHERE NOT pg_is_in_recovery()")
+// primaryID returns the serverID, or errReplica. A server also counts as a standby unless it meets
+// writable, a condition as in [pgconnect.Candidate].
+func primaryID(ctx context.Context, c *pgconn.PgConn, writable string) (string, error) {
+	row, err := pgconnect.QueryRow(ctx, c, "SELECT "+serverID+" WHERE NOT pg_is_in_recovery()"+writable)
 	switch {
 	case err != nil:
 		return "", err

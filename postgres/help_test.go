@@ -19,6 +19,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 )
 
 var must, within, acquireInBackground, next = expect.OK, expect.Within, expect.InBackground, expect.Next
@@ -168,7 +169,7 @@ func (s *session) countBlocked() int {
 func offlineSession(t testing.TB) *session {
 	conn, _ := net.Pipe()
 	s := &session{
-		st: &store{o: Options{Prefix: defaultPrefix}, life: t.Context()}, ttl: time.Minute, confirmed: driver.Now(),
+		st: &store{o: Options{Prefix: defaultPrefix}, life: t.Context(), connector: new(pgconnect.Connector)}, ttl: time.Minute, confirmed: driver.Now(),
 		conn: conn, writer: io.Discard, locks: make(map[int64]*claimState),
 		sender: make(chan struct{}, 1), done: make(chan struct{}), terminated: make(chan struct{}), lingering: make(chan struct{}),
 	}

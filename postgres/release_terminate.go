@@ -69,7 +69,7 @@ func (t *termination) tryFormerServer() (freed bool, err error) {
 	o := queryOptions()
 	o.FormerAddr = t.dead.addr
 	o.Validate = func(ctx context.Context, c pgconnect.Candidate) error {
-		_, err := primaryID(ctx, c.Conn) // a standby never reports the locks as freed
+		_, err := primaryID(ctx, c.Conn, "") // a standby never reports the locks as freed
 		return err
 	}
 	c, err := t.dead.st.connector.ConnectInOrder(ctx, o)

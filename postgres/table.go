@@ -20,7 +20,8 @@ const tableConns = 4
 
 // NewTable returns a Locker that keeps its locks in a table of pool's database, as package
 // [sqltable] describes. It works behind any pooler. It takes no connection from the pool,
-// but makes up to four of its own, with the pool's configuration and connect hooks.
+// but makes up to four of its own, with the pool's configuration and connect hooks. While it holds
+// locks, it also keeps one to each standby among the pool's hosts.
 func NewTable(ctx context.Context, pool *pgxpool.Pool, o sqltable.Options, opts ...lock.SetupOption) (lock.Locker, error) {
 	s, err := NewTableBackend(ctx, pool, o)
 	if err != nil {
@@ -44,5 +45,8 @@ func NewTableBackend(ctx context.Context, pool *pgxpool.Pool, o sqltable.Options
 func tableSource(ctx context.Context, config *pgxpool.Config) leasetable.Source {
 	source := pgconnect.TableSource(config, tableConns)
 	source.OpenError = func(err error) error { return classifyOpenError(classifyConnectError(ctx, err)) }
+	if pgconnect.ListsSeveral(&config.ConnConfig.Config) {
+		source.Watch = func(ctx context.Context, s *leasetable.Store) { watchTable(ctx, config, s) }
+	}
 	return source
 }

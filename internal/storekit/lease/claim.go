@@ -34,6 +34,9 @@ func stateOf(c *driver.Claim) *claimState {
 	return state
 }
 
+// Confirmed returns the Until of a holder's entry in the last write that the storage has confirmed.
+func Confirmed(c *driver.Claim) int64 { return stateOf(c).confirmed.Load() }
+
 // voidLateWrite forces a write if the claim's unanswered one could still apply.
 func (e *edit) voidLateWrite(state *claimState) {
 	switch v := state.inDoubt; {

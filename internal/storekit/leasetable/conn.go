@@ -25,6 +25,8 @@ type Source struct {
 	Permanent func(error) bool
 	// Dialer makes the connections. It is nil if they are borrowed.
 	Dialer *dialer.Dialer
+	// Watch, if not nil, runs until ctx ends, and reports promotions to the store: see promotion.go.
+	Watch func(ctx context.Context, s *Store)
 	// Close is called when the store is closed.
 	Close func()
 	// Size is the most connections at a time.

@@ -43,7 +43,9 @@ func ReadURL(u *driver.URL) Options {
 // Store is the lease store on a table, with its checks for "interlock doctor".
 type Store struct {
 	*lease.Store
-	table *table
+	table   *table
+	prefix  string
+	holders *holders // nil without Source.Watch
 }
 
 var (
@@ -72,7 +74,12 @@ func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Sto
 	if !t.batches && d == MySQL { // the server lets concurrent commits share a flush
 		config.Traits.Calls, config.Batch, config.Parallel = 32, 1, 4
 	}
-	return &Store{table: t, Store: lease.New(t, config)}, nil
+	s := &Store{table: t, prefix: o.Prefix, Store: lease.New(t, config)}
+	if source.Watch != nil {
+		s.holders = &holders{byID: make(map[string]holder)}
+		go source.Watch(t.pool.life, s)
+	}
+	return s, nil
 }
 
 // MaxCalls returns how many calls may be under way when the round trip is long. Each needs a connection.

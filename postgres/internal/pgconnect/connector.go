@@ -28,7 +28,8 @@ type Connector struct {
 	opened atomic.Bool
 
 	mu       sync.Mutex
-	lastAddr string // the address of the last connection, if there are several
+	lastAddr string   // the address of the last connection, if there are several
+	addrs    []string // of all servers, as of the last lookup
 }
 
 // Options are the settings of one connection. All are optional.
@@ -37,12 +38,15 @@ type Options struct {
 	KeepAlive       net.KeepAliveConfig
 	OnlyAddr        string                                 // if set, the only address to try
 	FormerAddr      string                                 // if set, it is dialled instead of each address, and its server need not be suitable
+	AnyServer       bool                                   // the server need not be suitable
 	AllowCancel     bool                                   // for statements that may wait for long: see ErrNoCancel
 	OnNotice        pgconn.NoticeHandler                   // replaces the user's
 	OnDial          func(addr string)                      // called before each attempt
 	OnLogin         func(addr string)                      // called after a login, even at an unsuitable server
 	Validate        func(context.Context, Candidate) error // after an error the next server is tried
 }
+
+func (o Options) needsSuitable() bool { return o.FormerAddr == "" && !o.AnyServer }
 
 // Candidate is a connection to a suitable server.
 type Candidate struct {
@@ -67,6 +71,41 @@ func (c *Connector) MarkOpened() { c.opened.Store(true) }
 
 // Close stops the dialer's background work. It leaves the connections open.
 func (c *Connector) Close() { c.dialer.Close() }
+
+// Addrs returns the addresses of all servers, as of the last login or Resolve. The caller must not change them.
+func (c *Connector) Addrs() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.addrs
+}
+
+// Resolve looks the hosts up again, for Addrs.
+func (c *Connector) Resolve(ctx context.Context) {
+	if config, err := c.config(ctx); err == nil {
+		c.resolve(ctx, config)
+	}
+}
+
+// resolve makes config use the dialer, and looks up its hosts.
+func (c *Connector) resolve(ctx context.Context, config *pgconn.Config) ([]server, dnsAnswers) {
+	servers := serversOf(config)
+	userLookup := config.LookupFunc
+	c.useDialer(config)
+	answers := c.lookUpAll(ctx, servers, userLookup)
+	if ctx.Err() == nil {
+		c.mu.Lock()
+		c.addrs = answers.addresses(servers)
+		c.mu.Unlock()
+	}
+	return servers, answers
+}
+
+// TryFirst makes Connect begin with addr. With "" it tries the servers in order.
+func (c *Connector) TryFirst(addr string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastAddr = addr
+}
 
 // Connect first tries the last suitable server, which avoids waiting for silent servers that are listed
 // before it. If that fails, it tries all servers in order.
@@ -97,11 +136,7 @@ func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgCo
 		config.RuntimeParams["application_name"] = o.ApplicationName
 	}
 	config.DialFunc = withKeepAlive(config.DialFunc, o.KeepAlive)
-	servers := serversOf(config)
-	userLookup := config.LookupFunc
-	c.useDialer(config)
-
-	answers := c.lookUpAll(ctx, servers, userLookup)
+	servers, answers := c.resolve(ctx, config)
 	addresses := answers.countAddresses(servers)
 	config.LookupFunc = answers.lookup
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, addressTimeout)
@@ -126,7 +161,7 @@ func (c *Connector) updateLastAddr(l *login, addresses int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case l.FormerAddr != "": // that server need not be suitable
+	case !l.needsSuitable():
 	case err == nil && addresses > 1:
 		c.lastAddr = l.current.Addr
 	case err == nil, l.OnlyAddr != "":
@@ -177,7 +212,7 @@ func (l *login) validate(ctx context.Context, conn *pgconn.PgConn) error {
 	if l.OnLogin != nil {
 		l.OnLogin(l.current.Addr)
 	}
-	if l.suitable != nil && l.FormerAddr == "" {
+	if l.suitable != nil && l.needsSuitable() {
 		writable, err := checkSuitable(ctx, conn, l.suitable)
 		if err != nil && !errors.As(err, new(*pgconn.NotPreferredError)) { // prefer-standby returns that for a primary
 			return err

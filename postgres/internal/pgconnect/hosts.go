@@ -2,6 +2,7 @@ package pgconnect
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -36,6 +37,9 @@ func serversOf(config *pgconn.Config) []server {
 	return servers
 }
 
+// ListsSeveral reports whether config has more than one server.
+func ListsSeveral(config *pgconn.Config) bool { return len(serversOf(config)) > 1 }
+
 type dnsAnswer struct {
 	addrs []string
 	err   error
@@ -58,6 +62,23 @@ func (a dnsAnswers) countAddresses(servers []server) int {
 		}
 	}
 	return n
+}
+
+// addresses returns what pgx dials for the servers, in order.
+func (a dnsAnswers) addresses(servers []server) (addrs []string) {
+	for _, s := range servers {
+		hosts := []string{s.host}
+		if answer := a[s.host]; answer != nil {
+			hosts = answer.addrs
+		}
+		for _, host := range hosts {
+			if _, _, err := net.SplitHostPort(host); err != nil { // a lookup may override the port
+				_, host = pgconn.NetworkAddress(host, s.port)
+			}
+			addrs = append(addrs, host)
+		}
+	}
+	return addrs
 }
 
 // lookUpAll looks up all hosts concurrently. With several hosts it uses a shorter timeout, so that a

@@ -1,0 +1,48 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/postgres/internal/pgconnect"
+)
+
+// watchTable polls the pool's hosts while the store holds locks, until ctx ends. It reports each
+// promotion to the store.
+func watchTable(ctx context.Context, pool *pgxpool.Config, s *leasetable.Store) {
+	connector := pgconnect.New(loginConfig(pool))
+	connector.MarkOpened()
+	defer connector.Close()
+	var pollers sync.WaitGroup
+	defer pollers.Wait()
+	watch := &pgconnect.Watch{
+		Connector: connector, Options: queryOptions(),
+		Go:       func(run func(context.Context)) { pollers.Go(func() { run(ctx) }) },
+		IsUrgent: func() bool { return false },
+		Check: func(ctx context.Context, conn *pgconn.PgConn, _ string, wasStandby bool) (bool, error) {
+			if _, err := primaryID(ctx, conn, ""); errors.Is(err, errReplica) {
+				return true, nil
+			} else if err != nil || !wasStandby {
+				return false, err
+			}
+			return false, s.FollowPromotion(func(statement, arg string) ([][]string, error) { return pgconnect.Query(ctx, conn, statement, arg) })
+		},
+	}
+	for backoff.Sleep(ctx, maxTick) {
+		if !s.HoldsLocks() {
+			continue
+		}
+		if len(connector.Addrs()) == 0 { // each login looks them up again
+			connector.Resolve(ctx)
+		}
+		for _, addr := range connector.Addrs() {
+			watch.Need(addr)
+		}
+	}
+}
