@@ -36,6 +36,28 @@ func TestInventory_FailoverLosesWAL_StockIsExact(t *testing.T) {
 	}
 }
 
+// The old primary is on the earlier timeline, so its tokens are the lower ones.
+func TestInventory_FailoverIsUndone_TokenBaseEndsTheRefusals(t *testing.T) {
+	t.Parallel()
+	primary, standby := primaryAndStandby(t)
+	must(t, primary.Kill())
+	must(t, standby.Promote(expect.Context(t)))
+	w := newWarehouse(t, standby.URL())
+	must(t, lock.Do(expect.Context(t), w.locker, warehouseLock, w.sell))
+	must(t, errors.Join(w.locker.Close(), standby.Stop(), primary.Restart()))
+
+	var base string // as in docs/production.md
+	must(t, w.db.QueryRow(expect.Context(t), "SELECT (max(token) + 100000000000000)::text FROM interlock_fence").Scan(&base))
+	for params, want := range map[string]error{"": fence.ErrStale, "&token_base=" + base: nil} {
+		locker, err := lock.Open(expect.Context(t), primary.URL()+params, lock.WithToken())
+		must(t, err)
+		if err := lock.Do(expect.Context(t), locker, warehouseLock, w.sell); !errors.Is(err, want) {
+			t.Errorf("with %q: got %v, want %v", params, err, want)
+		}
+		must(t, locker.Close())
+	}
+}
+
 // The server has had a failover before, so the upgrade also sets its timeline back.
 func TestInventory_MajorUpgrade_StockIsExact_Extra(t *testing.T) {
 	for _, method := range []testserver.UpgradeMethod{testserver.ByPgUpgrade, testserver.ByDump} {
