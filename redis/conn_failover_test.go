@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -49,6 +51,10 @@ const withinPause = shortestPause - 500*time.Millisecond
 
 func sentinelsURL(s *testserver.RedisSentinels) string {
 	return "redis://" + strings.Join(s.Addrs(), ",") + "?sentinel=" + testserver.SentinelMaster
+}
+
+func failoverClient(s *testserver.RedisSentinels, dial func(context.Context, string, string) (net.Conn, error)) *goredis.Client {
+	return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: testserver.SentinelMaster, SentinelAddrs: s.Addrs(), Dialer: dial})
 }
 
 func failOver(t *testing.T, sentinel *testserver.Redis) {
@@ -104,6 +110,7 @@ func TestTryAcquire_SlowPromotion_PausesUntilTheSwitchAndSaysWhy(t *testing.T) {
 	var log syncLog
 	old := openLocker(t, sentinelsURL(s), lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))
 	must(t, tryWithin(t, time.Minute, old, "before"))
+	own := lockerOn(t, failoverClient(s, nil))
 	resume := stallPromotion(t, s)
 
 	cause := "the Sentinels are making replica " + s.Replicas[0].Addr() + " the master"
@@ -114,6 +121,9 @@ func TestTryAcquire_SlowPromotion_PausesUntilTheSwitchAndSaysWhy(t *testing.T) {
 				t.Errorf("the %s Locker: got %v", name, err)
 			}
 		})
+	}
+	if err := tryWithin(t, shortestPause+time.Second, own, "own"); !strings.Contains(fmt.Sprint(err), "has replaced the master") {
+		t.Errorf("a user's client: got %v", err)
 	}
 	all.Wait()
 	if n := strings.Count(log.String(), cause); n != 1 {
@@ -167,12 +177,33 @@ func TestTryAcquire_ReplicaAndSentinelStop_NoPause(t *testing.T) {
 	awaitListed(t, s.Sentinels[1], 1)
 	old := openLocker(t, sentinelsURL(s))
 	must(t, tryWithin(t, time.Minute, old, "before"))
+	own := lockerOn(t, failoverClient(s, nil))
 	must(t, s.Sentinels[0].Kill())
 	must(t, s.Replicas[0].Kill())
 	awaitReplicas(t, s.Master, 0)
-	for name, l := range map[string]lock.Locker{"old": old, "new": openLocker(t, sentinelsURL(s))} {
+	for name, l := range map[string]lock.Locker{"old": old, "new": openLocker(t, sentinelsURL(s)), "user's": own} {
 		if err := tryWithin(t, withinPause, l, name); err != nil {
 			t.Errorf("the %s Locker: %v", name, err)
+		}
+	}
+}
+
+func TestNew_FailoverClientWithATunnel_DialerIsNotBypassed(t *testing.T) {
+	t.Parallel()
+	s := testserver.NeedRedisSentinels(t, 0, 1)
+	tunnel, err := faultproxy.New(s.Master.Addr())
+	must(t, err)
+	defer tunnel.Close()
+	for name, dial := range map[string]func(context.Context, string, string) (net.Conn, error){
+		"a type of its own": wording{"^$", ""}.dial,
+		"another port": func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, strings.Replace(addr, s.Master.Addr(), tunnel.Addr(), 1))
+		},
+	} {
+		client := failoverClient(s, dial)
+		t.Cleanup(func() { client.Close() })
+		if onClient(t, client, Options{}).replicas.unlisted != nil {
+			t.Errorf("%s: the store would dial the replicas by itself", name)
 		}
 	}
 }
@@ -206,21 +237,29 @@ func TestRelease_ReplicaMissesItAndTakesOver_IsRepeated(t *testing.T) {
 	host, port, _ := strings.Cut(link.Addr(), ":")
 	must(t, replica.ReplicaOf(ctx, host, port).Err())
 	awaitStream(t, s.Master)
-	lockers := map[string]lock.Locker{"stays": openLocker(t, sentinelsURL(s)), "exits": openLocker(t, sentinelsURL(s))}
-	held := make(map[string]*lock.Handle)
-	for name, l := range lockers {
-		held[name], err = l.Acquire(ctx, name, lock.TTL(time.Hour))
+	var releases []func() error
+	for name, release := range map[string]func(lock.Locker, *lock.Handle) error{
+		"stays":       func(_ lock.Locker, h *lock.Handle) error { return h.Release(ctx) },
+		"exits":       func(l lock.Locker, h *lock.Handle) error { return errors.Join(h.Release(ctx), l.Close()) },
+		"only closes": func(l lock.Locker, _ *lock.Handle) error { return l.Close() },
+	} {
+		l := openLocker(t, sentinelsURL(s))
+		h, err := l.Acquire(ctx, name, lock.TTL(time.Hour))
 		must(t, err)
+		releases = append(releases, func() error { return release(l, h) })
 	}
-	within(t, 30*time.Second, "the replica to have the locks", func() bool { return len(residue(t, replica, "interlock:*")) == 2 })
+	within(t, 30*time.Second, "the replica to have the locks", func() bool { return len(residue(t, replica, "interlock:*")) == len(releases) })
 	link.SetMode(faultproxy.Delay(time.Hour))
 	failOver(t, s.Sentinels[0])
-	for _, h := range held {
-		must(t, h.Release(ctx))
+	results := make(chan error, len(releases))
+	for _, release := range releases {
+		go func() { results <- release() }()
 	}
 	within(t, 20*time.Second, "the promotion", func() bool { return strings.Contains(replica.Info(ctx, "replication").Val(), "role:master") })
 	link.Cut()
-	must(t, lockers["exits"].Close())
+	for range releases {
+		must(t, <-results)
+	}
 	within(t, 20*time.Second, "the new master to be free of the locks", func() bool { return len(residue(t, replica, "interlock:*")) == 0 })
 }
 

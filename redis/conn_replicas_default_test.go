@@ -114,10 +114,10 @@ func TestWrites_SentinelsReplicaTakesOver_Pause(t *testing.T) {
 		"replicas=1": func() *store { return openStore(t, url+"&replicas=1") },
 		"own client": func() *store { return onClient(t, client, Options{}) },
 	}, func() {
-		// Without the right to do so, the Sentinel cannot make it a replica again.
+		// Without the right to do so, the Sentinel cannot make it a replica again. Nobody can ask it either.
 		promoted := adminOf(t, s.Replicas[0])
 		must(t, promoted.ReplicaOf(t.Context(), "NO", "ONE").Err())
-		must(t, promoted.Do(t.Context(), "acl", "setuser", "default", "-replicaof", "-slaveof").Err())
+		must(t, promoted.Do(t.Context(), "acl", "setuser", "default", "-replicaof", "-slaveof", "-info").Err())
 		awaitReplicas(t, s.Master, 1)
 		checkNewStorePauses(t, url)
 		unchecked, cancel := context.WithTimeout(t.Context(), halfPause)

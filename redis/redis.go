@@ -138,8 +138,9 @@ func (o *Options) check() error {
 // lost if the pool is disabled or exhausted (PipelinePoolSize), or if go-redis cannot reconnect.
 // Set ConnMaxLifetime to follow a host name that moves. With Sentinels, keep ReadTimeout and
 // MaxRetries low, because a dead Sentinel delays each renewal. The Locker cannot ask your client's
-// Sentinels. So new locks pause for 3 s whenever a replica leaves, and can get a second holder
-// if its promotion takes longer, or if the Locker has never seen it.
+// Sentinels, so it misses the promotion of a replica that it has never seen. It asks a replica that
+// has left its master, on a direct connection with your client's login and TLSConfig. If your Dialer
+// uses a tunnel, other ports or its own TLS, it pauses new locks for 3 s instead.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
 // client, for a client that spreads keys over independent servers (a Ring or a MultiDBClient)

@@ -2,6 +2,7 @@ package redisconn
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -25,4 +26,29 @@ func InfoOf(ctx context.Context, like *goredis.Options, addr string) (string, er
 		defer client.Close() //nolint:errcheck // the request has its answer
 		return client.Info(ctx, "replication").Result()
 	}, nil)
+}
+
+// DirectOptions returns the options of a user's failover client with go-redis' own dialer, which can
+// reach other servers than the master. info is the master's answer to INFO. The result is nil if the
+// client seems to have a dialer that must not be bypassed: for a tunnel, other ports, or TLS.
+func DirectOptions(ctx context.Context, client *goredis.Client, info string) *goredis.Options {
+	o := *client.Options()
+	conn, err := o.Dialer(ctx, "tcp", FailoverAddr)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close() //nolint:errcheck // nothing was sent
+	secure, encrypts := conn.(*tls.Conn)
+	if encrypts {
+		conn = secure.NetConn()
+	}
+	_, isTCP := conn.(*net.TCPConn)
+	if !isTCP || encrypts != (o.TLSConfig != nil) {
+		return nil
+	}
+	if _, port, _ := net.SplitHostPort(conn.RemoteAddr().String()); port != InfoField(info, "tcp_port") {
+		return nil
+	}
+	o.Dialer = goredis.NewDialer(&o)
+	return &o
 }

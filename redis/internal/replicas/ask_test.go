@@ -67,6 +67,10 @@ func TestAskSentinels(t *testing.T) {
 	disconnected := three("flags=slave,disconnected")
 	thirdIsDown := three()[:2]
 	thirdIsDown[0].Live, thirdIsDown[1].Live = 2, 2
+	thirdAndReplicaAreDown := three("flags=slave,s_down", "last-ok-ping-reply=6000")[:2]
+	thirdAndReplicaAreDown[0].Live, thirdAndReplicaAreDown[1].Live = 2, 2
+	waiting := lost
+	waiting.paused = true
 	unannounced := three()
 	unannounced[0].Unannounced = true
 	promotesUnannounced := slices.Clone(unannounced)
@@ -98,6 +102,8 @@ func TestAskSentinels(t *testing.T) {
 		"one Sentinel answers twice":            {views{disconnected[0], disconnected[0], disconnected[1]}, lost, isSilent, false, y(silent)},
 		"a silent Sentinel has promoted it":     {disconnected[:2], idle, replacedIt, false, y(isMaster)},
 		"that Sentinel counts as down":          {thirdIsDown, idle, replacedIt, true, y(isMaster)},
+		"both are down":                         {thirdAndReplicaAreDown, lost, isNotAsked, true, nil},
+		"both are down during a promotion":      {thirdAndReplicaAreDown, waiting, isSilent, true, y(silent)},
 		"all are silent":                        {nil, lost, replacedIt, false, y(isMaster)},
 		"it is the former master":               {three("master-host=?")[:2], idle, wasTheMaster, false, nil},
 		"one Sentinel has switched":             {append(disconnected[:2:2], sentinel("3", "y", "m", "master-host=?")), idle, isSilent, true, y(silent)},
@@ -144,5 +150,26 @@ func TestAskCluster(t *testing.T) {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
 		})
+	}
+}
+
+func TestUnlisted(t *testing.T) {
+	var says string
+	u := NewUnlisted(func(ctx context.Context, addr string) (string, error) { return replicaThat(t, says)(ctx, addr) })
+	for i, c := range []struct {
+		q       Question
+		replica string
+		want    []suspect
+	}{
+		{question("", "y"), isSilent, y(silent)},
+		{question("", ""), isNotAsked, nil},
+		{question("", "y"), refuses, nil},
+		{question("", ""), replacedIt, y(isMaster)}, // it has returned unseen
+		{question("y", ""), isNotAsked, nil},
+	} {
+		says = c.replica
+		if got := u.Ask(t.Context(), c.q).suspects; !slices.Equal(got, c.want) {
+			t.Errorf("step %d: got %v, want %v", i, got, c.want)
+		}
 	}
 }

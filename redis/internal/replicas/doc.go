@@ -19,11 +19,12 @@
 //  4. Sentinels know: one flags a replica before it promotes it, and keeps the flag until it names the
 //     new master. Only that Sentinel has the flag, so all are asked (sentinels.go). A Cluster lists
 //     the replicas (cluster.go). Where that leaves a doubt, the replica itself is asked (probe.go).
-//     A user's client hides its Sentinels, so there each replica that leaves is a suspect.
+//     A user's client hides its Sentinels, so there only the replica can be asked (unlisted.go).
 //
-//  5. Writes pause while there is a suspect. The evidence limits the pause (suspect.go):
+//  5. Writes pause while there is a suspect. The evidence limits the pause, and later silence does
+//     not shorten it (suspect.go):
 //
-//     a Sentinel is promoting it                          as long as that lasts
+//     a Sentinel is promoting it                          until 30 s after it has last said so
 //     it says that it has replaced the master             30 s
 //     it is silent, or has just lost its link             3 s
 //     it is down, is starting, or has long been detached  no pause

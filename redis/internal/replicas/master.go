@@ -2,7 +2,6 @@ package replicas
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -31,9 +30,9 @@ var (
 	ErrPaused      = fmt.Errorf("%w: new locks pause", driver.ErrUnavailable)
 )
 
-// Master is what a store knows of one master's replicas. Set Log before the first use.
+// Master is what a store knows of one master's replicas.
 type Master struct {
-	Log *slog.Logger
+	log *slog.Logger
 
 	mu          sync.Mutex
 	last        Info
@@ -44,14 +43,17 @@ type Master struct {
 	noWait      bool      // the server lacks WAIT, so hidden replicas are ignored
 	slow        slowReplicas
 
-	suspects map[suspect]time.Time // since when; one stays after its pause, so that it causes no other
-	absent   bool                  // see Answer
+	pauses map[string]pause // by the suspect's address; one stays after its end, so that no other follows
+	absent bool             // see Answer
 
 	cause error // why the latest write did not count
 
 	// What the master has answered between these times of clock.Mono is on its replicas.
 	confirmedFrom, confirmedUntil time.Duration
 }
+
+// NewMaster returns a Master that knows no replica.
+func NewMaster(log *slog.Logger) *Master { return &Master{log: log, pauses: make(map[string]pause)} }
 
 // Remember notes what the handshake has found. confirmed is the answer to a WAIT for the hidden
 // replicas, or negative if the server lacks WAIT.
@@ -110,7 +112,7 @@ func (m *Master) Plan() Plan {
 func (m *Master) Judge(ctx context.Context, p *Plan, confirmed int, found Info, ask Ask) error {
 	err := m.judge(ctx, p, confirmed, found, ask)
 	if p.warning != "" {
-		m.Log.Warn("redis: " + p.warning)
+		m.log.Warn("redis: " + p.warning)
 	}
 	return err
 }
@@ -120,29 +122,25 @@ func (m *Master) judge(ctx context.Context, p *Plan, confirmed int, found Info, 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	q := m.questionLocked(found, answered)
-	var pause error
+	var paused error
 	if ask != nil && !found.IsReplica && m.mustAskLocked(&q) {
-		a, cutShort := m.askUnlocked(ctx, q, ask)
-		if cutShort && q.paused && errors.Is(m.cause, ErrPaused) { // an earlier answer says more
-			return m.cause
-		}
-		pause = m.weighLocked(p, &q, a)
+		paused = m.weighLocked(p, &q, m.askUnlocked(ctx, q, ask))
 	}
 	if !p.sent.Before(m.lastSent) {
 		if found.ID != m.last.ID {
 			m.slow = slowReplicas{}
 		}
 		m.noteLocked(found)
-		maps.DeleteFunc(m.suspects, func(s suspect, _ time.Time) bool { return found.has(s.addr) })
+		maps.DeleteFunc(m.pauses, func(addr string, _ pause) bool { return found.has(addr) })
 		m.lastSent, m.judged = p.sent, time.Now()
 	}
-	if q.missing != nil || found.ID != q.last.ID || pause != nil {
+	if q.missing != nil || found.ID != q.last.ID || paused != nil {
 		m.confirmedFrom = clock.Mono()
 	}
 
 	switch {
-	case pause != nil:
-		m.cause = pause
+	case paused != nil:
+		m.cause = paused
 	case found.IsReplica:
 		m.cause = nil
 		return fmt.Errorf("%w: %w", driver.ErrUnavailable, redisconn.ErrReplica)
@@ -157,12 +155,12 @@ func (m *Master) judge(ctx context.Context, p *Plan, confirmed int, found Info, 
 
 func (m *Master) questionLocked(found Info, now time.Time) Question {
 	q := Question{found: found, last: m.last, gap: now.Sub(m.judged), missing: found.lacks(m.last.Attached)}
-	for s, since := range m.suspects {
-		if now.Sub(since) >= s.pause() || found.has(s.addr) {
+	for addr, p := range m.pauses {
+		if !now.Before(p.until) || found.has(addr) {
 			continue
 		}
-		if q.paused = true; s.evidence != noSentinel && indexOf(q.missing, s.addr) < 0 {
-			q.missing = append(q.missing, Replica{Addr: s.addr, Online: true, Responsive: true})
+		if q.paused = true; p.evidence != noSentinel && indexOf(q.missing, addr) < 0 {
+			q.missing = append(q.missing, Replica{Addr: addr, Online: true, Responsive: true})
 		}
 	}
 	return q
@@ -179,7 +177,7 @@ func (m *Master) mustAskLocked(q *Question) bool {
 	return q.found.ID != q.last.ID || q.gap >= idleAfter || m.absent && q.gap >= returnWithin
 }
 
-func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) (a Answer, cutShort bool) {
+func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) Answer {
 	m.mu.Unlock()
 	defer m.mu.Lock()
 	if deadline, limited := ctx.Deadline(); limited { // leave time to repeat the write
@@ -187,36 +185,32 @@ func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) (a Answer
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 	}
-	a = ask(ctx, q)
-	return a, ctx.Err() != nil
+	return ask(ctx, q)
 }
 
 // weighLocked notes the answer to q, and returns an error if writes pause.
-func (m *Master) weighLocked(p *Plan, q *Question, a Answer) (pause error) {
+func (m *Master) weighLocked(p *Plan, q *Question, a Answer) (err error) {
 	now := time.Now()
 	if !p.sent.Before(m.lastSent) {
 		m.absent = a.absent
-		maps.DeleteFunc(m.suspects, func(old suspect, _ time.Time) bool {
-			cleared := !slices.ContainsFunc(a.suspects, func(s suspect) bool { return s.addr == old.addr })
-			outdated := q.gap > longPause || q.found.ID != m.last.ID || old.evidence == promoted && !slices.Contains(a.suspects, old)
-			return cleared || outdated
+		outdated := q.gap > longPause || q.found.ID != m.last.ID
+		maps.DeleteFunc(m.pauses, func(addr string, _ pause) bool {
+			return outdated || !slices.ContainsFunc(a.suspects, func(s suspect) bool { return s.addr == addr })
 		})
 	}
 	m.hadReplicas = m.hadReplicas || a.absent || a.suspects != nil
 	for _, s := range a.suspects {
-		since, known := m.suspects[s]
-		if !known {
-			if m.suspects == nil {
-				m.suspects = make(map[suspect]time.Time)
-			}
-			m.suspects[s], since = now, now
+		before, known := m.pauses[s.addr]
+		next := before.after(s.evidence, now)
+		m.pauses[s.addr], s.evidence = next, next.evidence
+		if !known || next.evidence != before.evidence {
 			p.warning = "new locks pause: " + s.String()
 		}
-		if pause == nil && now.Sub(since) < s.pause() {
-			pause = fmt.Errorf("%w: %v", ErrPaused, s)
+		if err == nil && now.Before(next.until) {
+			err = fmt.Errorf("%w: %v", ErrPaused, s)
 		}
 	}
-	return pause
+	return err
 }
 
 func (m *Master) observeWaitLocked(p *Plan, confirmed int, now time.Time) bool {

@@ -82,7 +82,7 @@ func told(e evidence, s step) step {
 func down(s step) step { s.answer = &Answer{absent: true}; return s }
 
 func newMaster(log slog.Handler) *Master {
-	m := &Master{Log: slog.New(log)}
+	m := NewMaster(slog.New(log))
 	m.Remember(healthy.info(), 0)
 	return m
 }
@@ -113,9 +113,13 @@ func TestJudge(t *testing.T) {
 		"a replica returns and is promoted between two locks": {
 			down(left), after(90*ms, told(promoted, gone)), after(110*ms, told(promoted, paused)),
 		},
-		"a promotion outlasts any pause":   {told(promoted, left), after(20*time.Second, told(promoted, paused)), after(20*time.Second, told(promoted, paused)), down(gone)},
-		"the promoting Sentinel is silent": {told(promoted, left), after(5*time.Second, told(silent, paused)), after(3*time.Second, told(silent, gone))},
-		"a replica stays a master":         {told(isMaster, left), after(29*time.Second, told(isMaster, paused)), after(time.Second, told(isMaster, gone))},
+		"a promotion outlasts any pause": {told(promoted, left), after(20*time.Second, told(promoted, paused)), after(20*time.Second, told(promoted, paused)), down(gone)},
+		"the promoting Sentinel is silent": {
+			told(silent, left), after(time.Second, told(promoted, paused)), after(5*time.Second, told(silent, paused)),
+			after(24*time.Second, told(silent, paused)), after(time.Second, told(silent, gone)),
+		},
+		"a promotion is given up":  {told(promoted, left), told(detached, paused), after(3*time.Second, told(detached, gone))},
+		"a replica stays a master": {told(isMaster, left), after(29*time.Second, told(isMaster, paused)), after(time.Second, told(isMaster, gone))},
 		"a new master ends the pause": {
 			left, {id: "b", attached: "x", confirmed: 1, waitFor: 1, counts: true},
 			paused, // the client is back at the old one
@@ -176,12 +180,12 @@ func TestConfirms(t *testing.T) {
 		later []step
 		want  bool
 	}{
-		"no later write":            {nil, false},
-		"a write counts":            {[]step{healthy}, true},
-		"a replica stalls":          {[]step{{id: "a", attached: "xy", confirmed: 1}}, false},
-		"a replica has left":        {[]step{down(left), gone}, false},
-		"a new master":              {[]step{{id: "b", attached: "xy", confirmed: 2}}, false},
-		"a new master without a ID": {[]step{down(step{id: "a", attached: "xz", confirmed: 2})}, false},
+		"no later write":             {nil, false},
+		"a write counts":             {[]step{healthy}, true},
+		"a replica stalls":           {[]step{{id: "a", attached: "xy", confirmed: 1}}, false},
+		"a replica has left":         {[]step{down(left), gone}, false},
+		"a new master":               {[]step{{id: "b", attached: "xy", confirmed: 2}}, false},
+		"a new master without an ID": {[]step{down(step{id: "a", attached: "xz", confirmed: 2})}, false},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			m := newMaster(slog.DiscardHandler)

@@ -32,6 +32,9 @@ func probe(ctx context.Context, infoOf InfoOf, addrs []string, master *Info) []f
 	findings := make([]finding, len(addrs))
 	var all sync.WaitGroup
 	for i, addr := range addrs {
+		if addr == "" {
+			continue
+		}
 		all.Go(func() {
 			switch text, err := infoOf(ctx, addr); {
 			case err == nil:

@@ -113,8 +113,9 @@ func (all views) doubts(q Question, master string, heard coverage) map[string]do
 		}
 	}
 	for _, r := range q.missing {
-		if d, isListed := doubts[r.Addr]; r.Addr != master && r.Addr != "" {
-			d.needsProbe = d.needsProbe || heard == some || !isListed
+		if d, isListed := doubts[r.Addr]; r.Addr != master && (r.Addr != "" || heard < everyOne) {
+			leaderMayBeDown := q.paused && heard < everyOne
+			d.needsProbe = d.needsProbe || heard == some || leaderMayBeDown || !isListed
 			d.likely = d.likely || r.Online
 			doubts[r.Addr] = d
 		}

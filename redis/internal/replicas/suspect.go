@@ -3,7 +3,6 @@ package replicas
 import (
 	"context"
 	"fmt"
-	"math"
 	"time"
 )
 
@@ -29,16 +28,24 @@ type suspect struct {
 	evidence evidence
 }
 
-// pause returns for how long writes pause because of s.
-func (s suspect) pause() time.Duration {
-	switch s.evidence {
-	case promoted:
-		return math.MaxInt64
-	case isMaster:
-		return longPause
-	default:
-		return shortPause
+// pause is the time for which writes wait because of one suspect.
+type pause struct {
+	evidence evidence
+	until    time.Time
+}
+
+// after returns the pause once e has been found. p is zero for a new suspect.
+func (p pause) after(e evidence, now time.Time) pause {
+	isNew := p.until.IsZero()
+	switch {
+	case !isNew && e == silent: // silence refutes nothing
+		return p
+	case !isNew && e == p.evidence && e != promoted:
+		return p
+	case e == promoted || e == isMaster:
+		return pause{e, now.Add(longPause)}
 	}
+	return pause{e, now.Add(shortPause)}
 }
 
 func (s suspect) String() string {
@@ -69,31 +76,8 @@ type Question struct {
 // Answer answers a Question.
 type Answer struct {
 	suspects []suspect
-	absent   bool // Sentinels know a replica that is not attached
+	absent   bool // a known replica is not attached, and may return
 }
 
 // Ask gets an Answer. It is nil for a client that would not find a new master.
 type Ask func(context.Context, Question) Answer
-
-// Guess is the Ask of a client that cannot ask anybody.
-func Guess(_ context.Context, q Question) (a Answer) {
-	if q.last.follows(q.found.ID) { // the client is back at the master that was replaced
-		return Answer{suspects: []suspect{{evidence: silent}}}
-	}
-	var online []suspect
-	for _, r := range q.missing {
-		if r.Online {
-			online = append(online, suspect{r.Addr, silent})
-		}
-	}
-	if q.found.ID != q.last.ID { // one of the missing replicas may be this master
-		justPromoted := q.found.follows(q.last.ID) && q.gap < oneFailoverWithin
-		if justPromoted || len(q.found.Attached) >= len(q.last.Attached) {
-			return a
-		}
-	}
-	return Answer{suspects: online}
-}
-
-// oneFailoverWithin is the time between two INFOs in which Guess assumes only one failover.
-const oneFailoverWithin = 10 * time.Second
