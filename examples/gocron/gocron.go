@@ -48,7 +48,7 @@ type periods struct{ schedule lock.Option }
 func (p *periods) IsValid(spec string, zone *time.Location, now time.Time) error {
 	if every, ok := strings.CutPrefix(spec, "@every "); ok {
 		spec = every
-	} else if zone != time.Local && !strings.Contains(spec, "=") {
+	} else if zone != time.Local && !strings.Contains(spec, "=") { //nolint:gosmopolitan // the default, whose name once.Cron cannot use
 		spec = "CRON_TZ=" + zone.String() + " " + spec
 	}
 	p.schedule = once.Cron(spec)

@@ -31,7 +31,7 @@ import (
 func Add(ctx context.Context, c *cron.Cron, spec string, locks lock.Locker, name string, fn func(context.Context, once.Run) error, opts ...lock.Option) (cron.EntryID, error) {
 	if every, ok := strings.CutPrefix(spec, "@every "); ok {
 		spec = every
-	} else if zone := c.Location(); zone != time.Local && !strings.Contains(spec, "=") {
+	} else if zone := c.Location(); zone != time.Local && !strings.Contains(spec, "=") { //nolint:gosmopolitan // the default, whose name once.Cron cannot use
 		spec = "CRON_TZ=" + zone.String() + " " + spec
 	}
 	schedule := once.Cron(spec)

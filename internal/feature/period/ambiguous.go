@@ -18,8 +18,8 @@ import (
 //   - A date must match both the day and the weekday if one of them is a wildcard, and otherwise
 //     either. For cron, a wildcard is a field that begins with a star, such as */2. For Kubernetes,
 //     it has a star without a step anywhere, as in 1,*.
-//   - The weekdays 1/2 end on Saturday for Kubernetes. They end on Sunday, day 7, for a cron that
-//     accepts this form.
+//   - The weekdays 1/2 end on Saturday for Kubernetes. Other parsers go on to Sunday, day 7, and
+//     Debian's cron and cronie refuse this form.
 //   - Kubernetes starts a job again in the hour that a change of the clock repeats. cron does so only
 //     if the minute or the hour begins with a star. A job for particular times must not run again, so
 //     this is refused only for a job of every minute or every hour, such as 0 0-23 * * *.
@@ -35,7 +35,7 @@ func (p *Period) checkAmbiguity(fields []string, now time.Time) error {
 	everyDate := hasAll(w.Dom, 1, 31) && hasAll(w.Dow, 0, 6)
 	switch {
 	case w.Dow != wallSchedule(fields, cron.DowStepToSaturday).Dow:
-		return fmt.Errorf("cron and Kubernetes disagree on whether the weekdays %s include Sunday: write '%s' without Sunday, or '%s' with it",
+		return fmt.Errorf("schedulers disagree on whether the weekdays %s include Sunday: write '%s' without Sunday, as in Kubernetes, or '%s' with it",
 			weekday, p.textWith(endSteps(fields, "6")), p.textWith(endSteps(fields, "7")))
 	case w.DowOrDom && bothInCron != bothInKubernetes && !everyDate:
 		both, either := "cron", "Kubernetes"
