@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
@@ -168,8 +169,9 @@ func (s *session) countBlocked() int {
 // offlineSession returns a session without a server. Its requests are never answered.
 func offlineSession(t testing.TB) *session {
 	conn, _ := net.Pipe()
+	noServer := pgconnect.New(func(context.Context) (*pgconn.Config, error) { return nil, errClosed })
 	s := &session{
-		st: &store{o: Options{Prefix: defaultPrefix}, life: t.Context(), connector: new(pgconnect.Connector)}, ttl: time.Minute, confirmed: driver.Now(),
+		st: &store{o: Options{Prefix: defaultPrefix}, life: t.Context(), connector: noServer}, ttl: time.Minute, confirmed: driver.Now(),
 		conn: conn, writer: io.Discard, locks: make(map[int64]*claimState),
 		sender: make(chan struct{}, 1), done: make(chan struct{}), terminated: make(chan struct{}), lingering: make(chan struct{}),
 	}

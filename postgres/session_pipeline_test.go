@@ -249,7 +249,7 @@ func TestProbe_AnswerIsLost_OneFollowsAfterMaxTick(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				client, server := net.Pipe()
 				s := &session{ // an abandoned session sends no pings
-					st: new(store), ttl: ttl, state: sessionAbandoned, holders: 1, confirmed: driver.Now(),
+					st: offlineSession(t).st, ttl: ttl, state: sessionAbandoned, holders: 1, confirmed: driver.Now(),
 					conn: client, writer: client, out: new(exchange), done: make(chan struct{}), terminated: make(chan struct{}),
 				}
 				defer s.stop(errClosed)
