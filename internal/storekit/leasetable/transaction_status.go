@@ -68,8 +68,8 @@ func txStatusOf(conn any) TxStatus {
 // wrappedConn returns the connection in a wrapper's fields. With several, as in a driver that routes
 // statements, it returns the zero Value.
 func wrappedConn(wrapper reflect.Value) (conn reflect.Value) {
-	for i := range wrapper.NumField() {
-		if field := wrapper.Field(i); field.Type().Implements(reflect.TypeFor[sqldriver.Conn]()) {
+	for _, field := range wrapper.Fields() {
+		if field.Type().Implements(reflect.TypeFor[sqldriver.Conn]()) {
 			if conn.IsValid() {
 				return reflect.Value{}
 			}
