@@ -258,7 +258,9 @@ func TestRelease_ReplicaMissesItAndTakesOver_IsRepeated(t *testing.T) {
 	within(t, 20*time.Second, "the promotion", func() bool { return strings.Contains(replica.Info(ctx, "replication").Val(), "role:master") })
 	link.Cut()
 	for range releases {
-		must(t, <-results)
+		if err := <-results; !errors.Is(err, lock.ErrUnavailable) { // the switch may interrupt it
+			must(t, err)
+		}
 	}
 	within(t, 20*time.Second, "the new master to be free of the locks", func() bool { return len(residue(t, replica, "interlock:*")) == 0 })
 }

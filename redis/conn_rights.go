@@ -114,13 +114,17 @@ func (s *store) checkSlots(ctx context.Context, master *goredis.Client) error {
 	return nil
 }
 
-// checkSentinels returns an error if the Sentinels of a URL refuse to list the replicas.
+// checkSentinels returns an error if the Sentinels of a URL refuse to list the replicas, or are silent.
 func (s *store) checkSentinels(ctx context.Context) error {
 	if s.replicas.required < 0 || s.replicas.sentinels == nil {
 		return nil
 	}
-	if err := s.replicas.sentinels.Check(ctx); redisconn.NotPermitted(err) {
+	switch err := s.replicas.sentinels.Check(ctx); {
+	case redisconn.NotPermitted(err):
 		return &noCheckError{"ask the Sentinels for the master's replicas", "+sentinel|replicas to sentinel_user", withoutReplicas, err}
+	case err == nil || redisconn.Answered(err):
+		return nil
+	default:
+		return fmt.Errorf("%w: asking the Sentinels for the master's replicas: %w", lock.ErrUnavailable, redisconn.Redact(err))
 	}
-	return nil
 }

@@ -77,14 +77,10 @@ func (s *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) 
 	case !isRepeated && c.Keep == 0 && s.mayFailOver(c.Name):
 		e.released.Store(&release{sent: c.Sent.Mono(), answered: clock.Mono()})
 		c.State = driver.Held
-		c.Again = confirmWithin
 	default:
 		c.State = driver.Gone
 	}
 }
-
-// confirmWithin is how long a release waits for a later write to confirm it.
-const confirmWithin = 100 * time.Millisecond
 
 // release is a Free that the master has answered, with its times by clock.Mono.
 type release struct{ sent, answered time.Duration }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// SentinelTimeout is how long a Sentinel may take to answer a Poll.
-	SentinelTimeout = 500 * time.Millisecond
+	// SentinelTimeout is how long a Sentinel may take to answer a Poll, with the dial and the login.
+	SentinelTimeout = 3 * time.Second
 	// keepOthersFor is how long the connections to all but the preferred Sentinel outlast their use.
 	keepOthersFor = 10 * time.Second
 )

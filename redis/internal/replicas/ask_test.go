@@ -118,7 +118,7 @@ func TestAskSentinels(t *testing.T) {
 			if addr, ok := c.views.replacement(&c.q.found, "m:1"); ok {
 				got = []suspect{{addr, promoted}}
 			} else {
-				got = weighDoubts(t.Context(), &c.q.found, c.views.doubts(c.q, "m:1", c.views.heard()), replicaThat(t, c.replica)).suspects
+				got = weighDoubts(t.Context(), &c.q, c.views.doubts(c.q, "m:1", c.views.heard()), replicaThat(t, c.replica)).suspects
 			}
 			if settles := c.views.settle(c.q, "m:1"); settles != c.settles || !slices.Equal(got, c.want) {
 				t.Errorf("got %v and %t, want %v and %t", got, settles, c.want, c.settles)

@@ -38,7 +38,7 @@ func weighListed(ctx context.Context, q Question, listed []string, infoOf InfoOf
 	}
 	lacked := slices.DeleteFunc(slices.Clone(listed), q.found.has)
 	likely := len(listed) > len(q.found.Attached)+q.found.Hidden || q.missing != nil
-	for i, f := range probe(ctx, infoOf, lacked, &q.found) {
+	for i, f := range probe(ctx, infoOf, lacked, &q) {
 		if s, ok := f.suspect(lacked[i], likely); ok {
 			a.suspects = append(a.suspects, s)
 		}

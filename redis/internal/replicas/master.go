@@ -159,7 +159,7 @@ func (m *Master) questionLocked(found Info, now time.Time) Question {
 		if !now.Before(p.until) || found.has(addr) {
 			continue
 		}
-		if q.paused = true; p.evidence != noSentinel && indexOf(q.missing, addr) < 0 {
+		if q.paused = true; indexOf(q.missing, addr) < 0 {
 			q.missing = append(q.missing, Replica{Addr: addr, Online: true, Responsive: true})
 		}
 	}

@@ -118,6 +118,8 @@ func TestJudge(t *testing.T) {
 			told(silent, left), after(time.Second, told(promoted, paused)), after(5*time.Second, told(silent, paused)),
 			after(24*time.Second, told(silent, paused)), after(time.Second, told(silent, gone)),
 		},
+		"nobody answers":           {told(allSilent, left), after(29*time.Second, told(allSilent, paused)), after(time.Second, told(allSilent, gone))},
+		"a Sentinel answers again": {told(allSilent, left), told(silent, paused), after(3*time.Second, told(silent, gone))},
 		"a promotion is given up":  {told(promoted, left), told(detached, paused), after(3*time.Second, told(detached, gone))},
 		"a replica stays a master": {told(isMaster, left), after(29*time.Second, told(isMaster, paused)), after(time.Second, told(isMaster, gone))},
 		"a new master ends the pause": {

@@ -5,11 +5,7 @@ import (
 	"errors"
 	"sync"
 	"syscall"
-	"time"
 )
-
-// probeTimeout bounds the dial, the login and the INFO of a probe.
-const probeTimeout = 400 * time.Millisecond
 
 // InfoOf returns the answer of the server at addr to INFO replication. It obeys ctx.
 type InfoOf func(ctx context.Context, addr string) (string, error)
@@ -25,9 +21,9 @@ const (
 	tookOver                // it has replaced the master
 )
 
-// probe asks the servers at addrs, in parallel, what they are to master.
-func probe(ctx context.Context, infoOf InfoOf, addrs []string, master *Info) []finding {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+// probe asks the servers at addrs, in parallel, what they are to the master of q.
+func probe(ctx context.Context, infoOf InfoOf, addrs []string, q *Question) []finding {
+	ctx, cancel := context.WithTimeout(ctx, q.timeout())
 	defer cancel()
 	findings := make([]finding, len(addrs))
 	var all sync.WaitGroup
@@ -38,7 +34,7 @@ func probe(ctx context.Context, infoOf InfoOf, addrs []string, master *Info) []f
 		all.Go(func() {
 			switch text, err := infoOf(ctx, addr); {
 			case err == nil:
-				findings[i] = relation(ParseInfo(text), master)
+				findings[i] = relation(ParseInfo(text), &q.found)
 			case isRefused(err):
 				findings[i] = harmless
 			}

@@ -13,15 +13,13 @@ import (
 )
 
 const (
-	// askTimeout is how long the Sentinels may take to answer.
-	askTimeout = redisconn.SentinelTimeout
-	// briefTimeout replaces askTimeout where a probe can stand in for a Sentinel that is late.
+	// briefTimeout is how long a Sentinel is waited for if another one or a probe can stand in.
 	briefTimeout = 100 * time.Millisecond
 	// silentFor is how long briefTimeout applies to all Sentinels once none has answered.
 	silentFor = 10 * time.Second
 )
 
-var errNoSentinel = errors.New("no Sentinel has answered")
+var errNoSentinel = errors.New("no Sentinel has listed the replicas in time")
 
 // Sentinels asks the Sentinels of a URL.
 type Sentinels struct {
@@ -35,9 +33,10 @@ type Sentinels struct {
 // NewSentinels returns the Sentinels that conn leads to.
 func NewSentinels(conn *redisconn.Sentinels) *Sentinels { return &Sentinels{conn: conn} }
 
-// Check returns an error unless a Sentinel answers what Ask asks.
+// Check returns an error unless a Sentinel answers what Ask asks. If they fall silent later, Ask
+// knows which replicas to probe.
 func (s *Sentinels) Check(ctx context.Context) error {
-	got, err := s.collect(ctx, func(views) bool { return true }, func(views) bool { return false })
+	got, err := s.collect(ctx, redisconn.SentinelTimeout, func(views) bool { return true }, func(views) bool { return false })
 	if got != nil {
 		return nil
 	}
@@ -48,39 +47,41 @@ func (s *Sentinels) Check(ctx context.Context) error {
 func (s *Sentinels) Ask(ctx context.Context, q Question, addr string) Answer {
 	enough := func(v views) bool { return v.settle(q, addr) }
 	mayProbe := func(v views) bool { return !q.paused && v.name(addr) }
-	got, _ := s.collect(ctx, enough, mayProbe)
+	got, _ := s.collect(ctx, q.timeout(), enough, mayProbe)
 	if replica, ok := got.replacement(&q.found, addr); ok {
 		if !got.name(addr) {
 			s.conn.SetMaster(replica)
 		}
 		return Answer{suspects: []suspect{{replica, promoted}}, absent: true}
 	}
-	heard := got.heard()
-	if got == nil {
-		s.mu.Lock()
-		got = s.last
-		s.mu.Unlock()
+	if got != nil {
+		return weighDoubts(ctx, &q, got.doubts(q, addr, got.heard()), s.conn.InfoOf)
 	}
-	a := weighDoubts(ctx, &q.found, got.doubts(q, addr, heard), s.conn.InfoOf)
-	if got == nil {
-		a.suspects = append(a.suspects, suspect{evidence: noSentinel})
+	s.mu.Lock()
+	last := s.last
+	s.mu.Unlock()
+	a := weighDoubts(ctx, &q, last.doubts(q, addr, some), s.conn.InfoOf)
+	for i := range a.suspects {
+		if a.suspects[i].evidence == silent {
+			a.suspects[i].evidence = allSilent
+		}
 	}
 	return a
 }
 
 // collect asks one Sentinel, and the others unless it answers promptly and that is enough. It returns
-// when the answers are enough, or after briefTimeout if they are usable, or after askTimeout.
-func (s *Sentinels) collect(ctx context.Context, enough, usable func(views) bool) (got views, err error) {
+// when the answers are enough, or after briefTimeout if they are usable, or after timeout.
+func (s *Sentinels) collect(ctx context.Context, timeout time.Duration, enough, usable func(views) bool) (got views, err error) {
 	s.mu.Lock()
-	wereSilent := time.Since(s.silentAt) < silentFor
+	wereSilent := timeout == askTimeout && time.Since(s.silentAt) < silentFor
 	s.mu.Unlock()
 	began := time.Now()
 	poll := s.conn.Poll()
 	if wereSilent {
 		poll.AskOthers(nil)
 	}
-	for !poll.Done() && ctx.Err() == nil && time.Since(began) < askTimeout {
-		v, ok := poll.Next(ctx, min(briefTimeout, askTimeout-time.Since(began)))
+	for !poll.Done() && ctx.Err() == nil && time.Since(began) < timeout {
+		v, ok := poll.Next(ctx, min(briefTimeout, timeout-time.Since(began)))
 		if ok && v.Err != nil {
 			err = errors.Join(err, v.Err)
 		} else if ok {
@@ -105,7 +106,7 @@ func (s *Sentinels) collect(ctx context.Context, enough, usable func(views) bool
 }
 
 // weighDoubts asks the replicas about which the Sentinels leave a doubt.
-func weighDoubts(ctx context.Context, master *Info, doubts map[string]doubt, infoOf InfoOf) (a Answer) {
+func weighDoubts(ctx context.Context, q *Question, doubts map[string]doubt, infoOf InfoOf) (a Answer) {
 	var addrs []string
 	for _, addr := range slices.Sorted(maps.Keys(doubts)) {
 		if doubts[addr].needsProbe {
@@ -114,7 +115,7 @@ func weighDoubts(ctx context.Context, master *Info, doubts map[string]doubt, inf
 			a.absent = true
 		}
 	}
-	for i, f := range probe(ctx, infoOf, addrs, master) {
+	for i, f := range probe(ctx, infoOf, addrs, q) {
 		d := doubts[addrs[i]]
 		if f == tookOver && d.notPromoted { // the Sentinels will make it a replica again
 			f = justLeft

@@ -15,11 +15,11 @@ const (
 type evidence int
 
 const (
-	silent     evidence = iota // it is not attached, and nobody knows more
-	detached                   // it lives, and has just lost its link
-	isMaster                   // it says that it has replaced the master
-	promoted                   // a Sentinel is promoting it, or names it as the master
-	noSentinel                 // no Sentinel has ever listed the replicas
+	silent    evidence = iota // it is not attached, and nobody knows more
+	detached                  // it lives, and has just lost its link
+	isMaster                  // it says that it has replaced the master
+	promoted                  // a Sentinel is promoting it, or names it as the master
+	allSilent                 // it is silent, and so is every Sentinel
 )
 
 // suspect is a replica that may be the new master.
@@ -36,13 +36,13 @@ type pause struct {
 
 // after returns the pause once e has been found. p is zero for a new suspect.
 func (p pause) after(e evidence, now time.Time) pause {
-	isNew := p.until.IsZero()
-	switch {
-	case !isNew && e == silent: // silence refutes nothing
+	isKnown := e == p.evidence && e != promoted
+	wasCertain := p.evidence == promoted || p.evidence == isMaster
+	refutesNothing := e == silent && p.evidence != allSilent || e == allSilent && wasCertain
+	if !p.until.IsZero() && (isKnown || refutesNothing) {
 		return p
-	case !isNew && e == p.evidence && e != promoted:
-		return p
-	case e == promoted || e == isMaster:
+	}
+	if e == promoted || e == isMaster || e == allSilent {
 		return pause{e, now.Add(longPause)}
 	}
 	return pause{e, now.Add(shortPause)}
@@ -58,8 +58,8 @@ func (s suspect) String() string {
 		return fmt.Sprintf("the Sentinels are making %s the master", replica)
 	case isMaster:
 		return replica + " has replaced the master"
-	case noSentinel:
-		return "no Sentinel answers, so a failover may be under way"
+	case allSilent:
+		return replica + " has left its master, and neither it nor a Sentinel answers"
 	default:
 		return replica + " has left its master, and may become the new one"
 	}
@@ -71,6 +71,17 @@ type Question struct {
 	gap         time.Duration // since last
 	missing     []Replica     // those of last, and the suspects, that found lacks
 	paused      bool
+}
+
+// askTimeout is how long the Sentinels, and then the replicas, may take to answer.
+const askTimeout = 500 * time.Millisecond
+
+// timeout is longer in a pause, so that an overloaded client does not take its own delay for silence.
+func (q *Question) timeout() time.Duration {
+	if q.paused {
+		return 2 * askTimeout
+	}
+	return askTimeout
 }
 
 // Answer answers a Question.

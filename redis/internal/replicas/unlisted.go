@@ -56,7 +56,7 @@ func (u *Unlisted) Ask(ctx context.Context, q Question) (a Answer) {
 	addrs := slices.Sorted(maps.Keys(u.away))
 	u.mu.Unlock()
 
-	findings := probe(ctx, u.infoOf, addrs, &q.found)
+	findings := probe(ctx, u.infoOf, addrs, &q)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i, f := range findings {
