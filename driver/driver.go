@@ -119,7 +119,8 @@ const (
 	// Free removes whatever the claim has at the store: the lock, a place in a queue,
 	// or a Take that had no answer. It touches no other claim. The answer is Gone or
 	// Unknown; or Held, with Err as for Gone, if nothing is there now, but an unanswered
-	// Take may still arrive: Free is then called again after Again. For Granted, see Keep.
+	// Take may still arrive: Free is then called again after Again. If Again is 0, the release
+	// itself may not last, so Close waits for that second Free. For Granted, see Keep.
 	Free
 )
 

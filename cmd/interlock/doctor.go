@@ -25,8 +25,8 @@ import (
 )
 
 const doctorLong = `Doctor checks a store's configuration and state, and prints each problem with its
-effect on locks and a fix. It changes nothing, but on S3 it writes and deletes a
-test object.
+effect on locks and a fix. It changes nothing, but on S3 and on a Redis Cluster
+with replicas it writes and deletes a test entry.
 
 Problems marked "!" can break mutual exclusion or make locks unavailable. Lines marked
 "?" are checks prevented by a missing permission or a server setting, and lines marked "-"
