@@ -20,7 +20,7 @@ func InfoOf(ctx context.Context, like *goredis.Options, addr string) (string, er
 		if err != nil {
 			return "", err
 		}
-		defer conn.Close() //nolint:errcheck // the client has closed it, unless it never used it
+		defer conn.Close() // in case the client never uses it
 		o.Dialer = func(context.Context, string, string) (net.Conn, error) { return conn, nil }
 		client := goredis.NewClient(&o)
 		defer client.Close() //nolint:errcheck // the request has its answer
@@ -37,7 +37,7 @@ func DirectOptions(ctx context.Context, client *goredis.Client, info string) *go
 	if err != nil {
 		return nil
 	}
-	defer conn.Close() //nolint:errcheck // nothing was sent
+	defer conn.Close()
 	secure, encrypts := conn.(*tls.Conn)
 	if encrypts {
 		conn = secure.NetConn()
