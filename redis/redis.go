@@ -140,7 +140,8 @@ func (o *Options) check() error {
 // MaxRetries low, because a dead Sentinel delays each renewal. The Locker cannot ask your client's
 // Sentinels, so it misses the promotion of a replica that it has never seen. It asks a replica that
 // has left its master, on a direct connection with your client's login and TLSConfig. If your Dialer
-// uses a tunnel, other ports or its own TLS, it pauses new locks for 3 s instead.
+// uses a tunnel, other ports or its own TLS, it pauses new locks for 3 s instead. A replica that
+// leaves and then neither answers nor refuses pauses them for up to 30 s.
 //
 // New checks the server's settings, within ctx. It returns [lock.ErrInvalid] for a nil
 // client, for a client that spreads keys over independent servers (a Ring or a MultiDBClient)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
@@ -47,6 +48,8 @@ func question(attached, before string) Question {
 	return q
 }
 
+func afterIdling(q Question) Question { q.gap = time.Hour; return q }
+
 func y(e evidence) []suspect { return []suspect{{"y:1", e}} }
 
 // sentinel is one of three. It names a master and lists one replica, with these fields changed.
@@ -82,8 +85,10 @@ func TestAskSentinels(t *testing.T) {
 		settles bool
 		want    []suspect
 	}{
-		"nothing is missing":                    {three()[:1], question("y", "y"), isNotAsked, true, nil},
-		"it has been gone for long":             {three("last-ok-ping-reply=999000")[:1], idle, isNotAsked, true, nil},
+		"nothing is missing":                             {three()[:1], question("y", "y"), isNotAsked, true, nil},
+		"it has been gone for long":                      {three("last-ok-ping-reply=999000")[:1], idle, isNotAsked, true, nil},
+		"an idle store misses one that is gone":          {three("last-ok-ping-reply=999000"), afterIdling(lost), isNotAsked, true, nil},
+		"it has a new address, and a Sentinel is silent": {three("last-ok-ping-reply=9000")[:2], afterIdling(question("z", "y")), isSilent, false, nil},
 		"it is down":                            {disconnected, lost, isNotAsked, true, nil},
 		"it cannot log in":                      {three("master-link-down-time=-1000"), idle, isNotAsked, true, nil},
 		"it is starting":                        {three(), lost, starts, true, nil},
@@ -128,8 +133,7 @@ func TestAskSentinels(t *testing.T) {
 }
 
 func TestAskCluster(t *testing.T) {
-	idle := question("", "y")
-	idle.gap = idleAfter
+	idle := afterIdling(question("", "y"))
 	for name, c := range map[string]struct {
 		listed  []string
 		q       Question
@@ -161,7 +165,12 @@ func TestUnlisted(t *testing.T) {
 		replica string
 		want    []suspect
 	}{
-		{question("", "y"), isSilent, y(silent)},
+		{question("", "y"), isSilent, y(stalled)},
+		{question("", "Y"), isSilent, y(silent)},
+		{afterIdling(question("", "y")), isSilent, y(silent)},
+		{afterIdling(question("z", "y")), isSilent, nil},
+		{afterIdling(question("z", "y")), replacedIt, y(isMaster)},
+		{question("y", ""), isNotAsked, nil},
 		{question("", ""), isNotAsked, nil},
 		{question("", "y"), refuses, nil},
 		{question("", ""), replacedIt, y(isMaster)}, // it has returned unseen

@@ -26,7 +26,7 @@
 //
 //     a Sentinel is promoting it                          until 30 s after it has last said so
 //     it says that it has replaced the master             30 s
-//     it is silent, and so is every Sentinel              30 s
+//     it is silent, and no Sentinel answers               30 s
 //     it is silent, or has just lost its link             3 s
 //     it is down, is starting, or has long been detached  no pause
 //

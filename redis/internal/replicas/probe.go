@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"syscall"
+
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
 // InfoOf returns the answer of the server at addr to INFO replication. It obeys ctx.
@@ -14,11 +16,12 @@ type InfoOf func(ctx context.Context, addr string) (string, error)
 type finding int
 
 const (
-	unclear  finding = iota // it does not answer, or is a master with another history
-	harmless                // it is down, is starting, has long been detached, or is the former master
-	attached                // by another address, or by now; or it is the master itself
-	justLeft                // it has just lost its link, or still follows the former master
-	tookOver                // it has replaced the master
+	unclear finding = iota // it refuses the login, or is a master with another history
+	noAnswer
+	harmless // it is down, is starting, has long been detached, or is the former master
+	attached // by another address, or by now; or it is the master itself
+	justLeft // it has just lost its link, or still follows the former master
+	tookOver // it has replaced the master
 )
 
 // probe asks the servers at addrs, in parallel, what they are to the master of q.
@@ -37,6 +40,8 @@ func probe(ctx context.Context, infoOf InfoOf, addrs []string, q *Question) []fi
 				findings[i] = relation(ParseInfo(text), &q.found)
 			case isRefused(err):
 				findings[i] = harmless
+			case redisconn.TimedOut(err):
+				findings[i] = noAnswer
 			}
 		})
 	}
@@ -70,7 +75,7 @@ func isRefused(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, onWindows)
 }
 
-// suspect returns the suspect at addr, if f makes it one. likely decides if f is unclear.
+// suspect returns the suspect at addr, if f makes it one. likely decides if f says nothing.
 func (f finding) suspect(addr string, likely bool) (_ suspect, ok bool) {
 	switch f {
 	case tookOver:
@@ -78,6 +83,6 @@ func (f finding) suspect(addr string, likely bool) (_ suspect, ok bool) {
 	case justLeft:
 		return suspect{addr, detached}, true
 	default:
-		return suspect{addr, silent}, f == unclear && likely
+		return suspect{addr, silent}, (f == unclear || f == noAnswer) && likely
 	}
 }

@@ -98,7 +98,8 @@ func (all views) doubts(q Question, master string, heard coverage) map[string]do
 		}
 		isAttached, listsMore := attachedIn(v, &q.found), countCandidates(v) > len(q.found.Attached)
 		for _, r := range v.Replicas {
-			if r.Addr() == master || isAttached(r) || !within(r, "last-ok-ping-reply", goneAfter) {
+			isGone := !within(r, "last-ok-ping-reply", goneAfter) && indexOf(q.missing, r.Addr()) < 0
+			if r.Addr() == master || isAttached(r) || isGone {
 				continue
 			}
 			d := doubts[r.Addr()]
@@ -116,7 +117,7 @@ func (all views) doubts(q Question, master string, heard coverage) map[string]do
 		if d, isListed := doubts[r.Addr]; r.Addr != master && (r.Addr != "" || heard < everyOne) {
 			leaderMayBeDown := q.paused && heard < everyOne
 			d.needsProbe = d.needsProbe || heard == some || leaderMayBeDown || !isListed
-			d.likely = d.likely || r.Online
+			d.likely = d.likely || r.Online && !q.hasSuccessors()
 			doubts[r.Addr] = d
 		}
 	}

@@ -19,6 +19,7 @@ const (
 	detached                  // it lives, and has just lost its link
 	isMaster                  // it says that it has replaced the master
 	promoted                  // a Sentinel is promoting it, or names it as the master
+	stalled                   // it has left just now, and neither answers nor refuses; no Sentinel can be asked
 	allSilent                 // it is silent, and so is every Sentinel
 )
 
@@ -42,7 +43,7 @@ func (p pause) after(e evidence, now time.Time) pause {
 	if !p.until.IsZero() && (isKnown || refutesNothing) {
 		return p
 	}
-	if e == promoted || e == isMaster || e == allSilent {
+	if e != silent && e != detached {
 		return pause{e, now.Add(longPause)}
 	}
 	return pause{e, now.Add(shortPause)}
@@ -71,6 +72,18 @@ type Question struct {
 	gap         time.Duration // since last
 	missing     []Replica     // those of last, and the suspects, that found lacks
 	paused      bool
+}
+
+// hasSuccessors reports whether others have taken the place of the missing replicas while the store was
+// idle. In Kubernetes each restart gives a replica a new address.
+func (q *Question) hasSuccessors() bool {
+	return !q.paused && q.gap >= idleAfter && q.found.Responsive() >= q.last.Responsive()
+}
+
+// hasJustLost reports whether the replica at addr was responsive a moment ago.
+func (q *Question) hasJustLost(addr string) bool {
+	at := indexOf(q.last.Attached, addr)
+	return at >= 0 && q.last.Attached[at].Responsive && q.gap < idleAfter
 }
 
 // askTimeout is how long the Sentinels, and then the replicas, may take to answer.

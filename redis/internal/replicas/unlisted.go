@@ -60,10 +60,14 @@ func (u *Unlisted) Ask(ctx context.Context, q Question) (a Answer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i, f := range findings {
-		if s, ok := f.suspect(addrs[i], slices.Contains(guessed, suspect{addrs[i], silent})); ok {
+		likely := slices.Contains(guessed, suspect{addrs[i], silent}) && !q.hasSuccessors()
+		if s, ok := f.suspect(addrs[i], likely); ok {
+			if f == noAnswer && q.hasJustLost(s.addr) {
+				s.evidence = stalled
+			}
 			a.suspects = append(a.suspects, s)
 		}
-		if f == unclear || f == attached { // a silent host would delay each later Ask
+		if f == unclear || f == noAnswer || f == attached { // a silent host would delay each later Ask
 			delete(u.away, addrs[i])
 		}
 	}
