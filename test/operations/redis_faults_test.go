@@ -189,6 +189,7 @@ func failOverAgain(g *redisGroup, vary func()) {
 		vary()
 		g.failOver()
 	}
+	g.writeWitness() // a Cluster can undo a forced failover that follows another, and drop the winner's writes
 }
 
 // restartInTurn restarts each server as soon as the last one answers, unless it is to be promoted.

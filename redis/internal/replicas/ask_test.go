@@ -158,6 +158,8 @@ func TestAskCluster(t *testing.T) {
 }
 
 func TestUnlisted(t *testing.T) {
+	restarted := question("", "y")
+	restarted.found = Info{ID: "c"}
 	var says string
 	u := NewUnlisted(func(ctx context.Context, addr string) (string, error) { return replicaThat(t, says)(ctx, addr) })
 	for i, c := range []struct {
@@ -172,6 +174,7 @@ func TestUnlisted(t *testing.T) {
 		{afterIdling(question("z", "y")), replacedIt, y(isMaster)},
 		{question("y", ""), isNotAsked, nil},
 		{question("", ""), isNotAsked, nil},
+		{restarted, replacedIt, y(isMaster)},
 		{question("", "y"), refuses, nil},
 		{question("", ""), replacedIt, y(isMaster)}, // it has returned unseen
 		{question("y", ""), isNotAsked, nil},

@@ -193,8 +193,8 @@ func (m *Master) weighLocked(p *Plan, q *Question, a Answer) (err error) {
 	now := time.Now()
 	if !p.sent.Before(m.lastSent) {
 		m.absent = a.absent
-		outdated := q.gap > longPause || q.found.ID != m.last.ID
-		maps.DeleteFunc(m.pauses, func(addr string, _ pause) bool {
+		maps.DeleteFunc(m.pauses, func(addr string, old pause) bool {
+			outdated := !now.Before(old.until) && (q.gap > longPause || q.found.ID != m.last.ID)
 			return outdated || !slices.ContainsFunc(a.suspects, func(s suspect) bool { return s.addr == addr })
 		})
 	}

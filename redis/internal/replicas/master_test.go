@@ -133,6 +133,7 @@ func TestJudge(t *testing.T) {
 		"an idle store has missed a replica's return": {left, after(4*time.Second, gone), after(time.Hour, told(silent, paused))},
 		"an idle store has missed a failover":         {after(time.Hour, step{id: "b", attached: "x", confirmed: 1, waitFor: 2}), {id: "b", attached: "x", confirmed: 1, waitFor: 1}},
 		"a master restarts while it is replaced":      {{id: "c", waitFor: 2}, {id: "c"}},
+		"its first replica gives it yet another ID":   {{id: "c", waitFor: 2}, {id: "d", attached: "x", confirmed: 1}, {id: "d", attached: "x", confirmed: 1, waitFor: 1}},
 		"the Sentinels know better": {
 			after(time.Hour, down(step{id: "b", attached: "x", confirmed: 1, waitFor: 2})), {id: "b", attached: "x", confirmed: 1, waitFor: 1, counts: true},
 		},

@@ -37,7 +37,7 @@ func probe(ctx context.Context, infoOf InfoOf, addrs []string, q *Question) []fi
 		all.Go(func() {
 			switch text, err := infoOf(ctx, addr); {
 			case err == nil:
-				findings[i] = relation(ParseInfo(text), &q.found)
+				findings[i] = relation(ParseInfo(text), q)
 			case isRefused(err):
 				findings[i] = harmless
 			case redisconn.TimedOut(err):
@@ -49,7 +49,8 @@ func probe(ctx context.Context, infoOf InfoOf, addrs []string, q *Question) []fi
 	return findings
 }
 
-func relation(server Info, master *Info) finding {
+func relation(server Info, q *Question) finding {
+	master := &q.found
 	if server.IsReplica {
 		switch {
 		case server.linkUp && server.ID == master.ID:
@@ -66,6 +67,8 @@ func relation(server Info, master *Info) finding {
 		return harmless
 	case server.ID == master.ID && master.ID != "":
 		return attached
+	case server.follows(q.last.ID) && !master.follows(q.last.ID): // the master has restarted since
+		return tookOver
 	}
 	return unclear
 }

@@ -18,7 +18,8 @@ func Guess(_ context.Context, q Question) (a Answer) {
 	}
 	if q.found.ID != q.last.ID { // one of the missing replicas may be this master
 		justPromoted := q.found.follows(q.last.ID) && q.gap < oneFailoverWithin
-		if justPromoted || len(q.found.Attached) >= len(q.last.Attached) {
+		isComplete := !q.paused && len(q.found.Attached) >= len(q.last.Attached)
+		if justPromoted || isComplete {
 			return a
 		}
 	}
