@@ -39,6 +39,10 @@ const (
 	maxStop = 10 * time.Second
 )
 
+// From firstWithDeadline on, the kinds assert that calls meet a deadline. They begin when the others
+// have ended, whose hundreds of Lockers can starve the process.
+const firstWithDeadline = "replicas-restart"
+
 // scheduleKinds say how many schedules of a kind the sample has, and which share of -schedules is played otherwise.
 var scheduleKinds = []struct {
 	name           string
@@ -47,7 +51,7 @@ var scheduleKinds = []struct {
 }{
 	{"sentinel", 3, 1, playSentinelSchedule},
 	{"cluster", 2, 1, playClusterSchedule},
-	{"replicas-restart", 1, 4, playReplicaRestarts},
+	{firstWithDeadline, 1, 4, playReplicaRestarts},
 	{"other-shards", 1, 4, playOtherShards},
 	{"replica-cannot-log-in", 1, 4, playFailedLogin},
 }
@@ -70,6 +74,9 @@ func TestFailoverSchedules_Long(t *testing.T) {
 		slots   = make(chan struct{}, schedulesPerProcessor*runtime.GOMAXPROCS(0))
 	)
 	for _, kind := range scheduleKinds {
+		if kind.name == firstWithDeadline {
+			running.Wait()
+		}
 		count := (*scheduleCount + kind.oneIn - 1) / kind.oneIn
 		if *onlySample {
 			count = kind.sampled
