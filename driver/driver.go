@@ -203,6 +203,9 @@ type Answer struct {
 	// Holder is the holder's label, with Queued and Held, if it is known.
 	Holder string
 
+	// HeldFor is how long that holder has had the lock, without its wait, or 0 if that is not known.
+	HeldFor time.Duration
+
 	// Again is the longest pause before the next Take, with Queued and Held. If it is 0,
 	// Wait decides, and a store without Wait is asked ten times a second.
 	Again time.Duration

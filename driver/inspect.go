@@ -43,6 +43,9 @@ type Entry struct {
 	Left   time.Duration // of a holder: when the lock ends unless it is renewed; 0 if not known, or if no clock ends it
 	Lost   bool          // the lock was taken away. Its holder learns that with the next renewal; others are kept out until then
 
+	// HeldFor is how long a holder has had the lock, without its wait, or 0 if that is not known.
+	HeldFor time.Duration
+
 	// Detachable says that the lock was taken for a ticket, so it may last although the
 	// process in Owner has ended. Package lock sets it.
 	Detachable bool
