@@ -18,7 +18,7 @@ func (s *Store) acquire(c *driver.Claim) {
 		c.Answer = driver.Answer{State: driver.Granted, Token: p.token, Slot: p.slot}
 		return
 	}
-	c.Answer = driver.Answer{State: driver.Held, Holder: queue[0].owner, Left: queue[0].until.Left(driver.Now())}
+	c.Answer = driver.Answer{State: driver.Held, Holder: queue[0].owner, HeldFor: queue[0].heldFor(), Left: queue[0].until.Left(driver.Now())}
 	if c.Queue {
 		c.State = driver.Queued
 	}

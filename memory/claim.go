@@ -16,11 +16,15 @@ type claimState struct {
 	lost      func(error)
 	token     int64          // 0 while it waits
 	slot      int            // the number of a holder's slot, from 1, if the lock has slots
+	granted   driver.Instant // when a holder got the lock
 	until     driver.Instant // when a holder's time is over
 	woken     chan struct{}  // holds one value when the waiter must look again
 	revoked   bool           // the lock was taken away: it cannot be renewed
 	released  bool           // only MinHold keeps it
 }
+
+// heldFor returns how long a holder has had the lock. It is never 0, which stands for unknown.
+func (p *claimState) heldFor() time.Duration { return max(driver.Now().Sub(p.granted), 1) }
 
 func find(queue []*claimState, id string) *claimState {
 	for _, p := range queue {
@@ -73,6 +77,7 @@ func (s *Store) set(name string, queue []*claimState) {
 			}
 			s.last++
 			p.token = s.last
+			p.granted = driver.Now()
 			p.renew(p.ttl)
 			p.wake()
 		}

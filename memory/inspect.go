@@ -48,6 +48,7 @@ func (p *claimState) entry(name string) driver.Entry {
 	e := driver.Entry{Name: name, ID: p.id, Owner: p.owner, Waits: p.token == 0}
 	if !e.Waits {
 		e.Left, e.Lost = p.until.Left(driver.Now()), p.revoked
+		e.HeldFor = p.heldFor()
 	}
 	if p.others == 0 { // a lock that others may share has no fencing token
 		e.Token = p.token
