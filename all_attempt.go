@@ -1,16 +1,16 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/engine/fault"
 	"github.com/interlock-go/lock/internal/engine/settings"
 )
 
@@ -21,15 +21,26 @@ const (
 	maxGiveBackWait = time.Second
 )
 
-// multiLock is one attempt of All or TryAll. It keeps a growing prefix of the names in byte order:
+// minSilence is the least time for which All keeps its locks while the store does not answer.
+const minSilence = 500 * time.Millisecond
+
+// multiLock is one attempt of All or TryAll. It goes through the names in byte order, and after the
+// last one on to the first, until it holds them all:
 //
 //  1. It takes the first name alone, which chooses among callers with the same names.
-//  2. It tries the next names together, and keeps those before the first failure.
-//  3. All releases the later ones, waits for the name that failed, and goes on with step 2.
+//  2. It tries the next names that it lacks, together. TryAll ends at a failure.
+//  3. All waits for a name that failed, and goes on with step 2.
 //
-// So it waits only as a caller does that acquires the names one by one, and cannot deadlock with
-// such a caller. It cannot starve, since it keeps the prefix. All starts over only if a lock is lost,
-// or the store is full.
+// These rules say what it holds during step 3:
+//
+//   - Nothing, until it has been granted every name once. So a stuck name blocks no other.
+//   - From then on, it waits for the first name in byte order that failed, and keeps the earlier ones,
+//     as a caller does that acquires them one by one. So it cannot deadlock with such a caller, and
+//     gets names that are never free together.
+//   - If such a wait outlasts its patience, a holder may have got stuck since. It releases everything,
+//     and the first rule applies again. The patience at least triples each time, so it cannot starve.
+//
+// A store that does not answer for a name, such as a shard that is down, counts as a stuck holder.
 type multiLock struct {
 	locker Locker
 	names  []string
@@ -37,29 +48,36 @@ type multiLock struct {
 	opts   []Option
 	wait   bool
 
-	handles Handles // the latest of each name, even if it was given back
-	kept    int     // the length of the prefix
-	joined  *joinedLocks
-	waited  time.Duration // in total, without the round trips for free locks
-	lastErr error         // an earlierWaitError, once it has waited
+	// A position is an index of order.
+	handles Handles         // the latest of each name, even if it was given back
+	kept    map[int]*Handle // the locks that it holds, by position
+	granted map[int]bool    // the positions that it has held
+	next    int             // the position from which to go on
+
+	patience time.Duration // for how long it keeps earlier names in one wait
+	silence  time.Duration // for how long it keeps its locks without an answer
+	waited   time.Duration // in total, without the round trips for free locks
+	lastErr  error         // an earlierWaitError, once it has waited
 }
 
-// take returns all locks, or releases what it took. The loss of a lock ends it.
+// take returns all locks, or releases what it took.
 func (m *multiLock) take(ctx context.Context) (all Handles, err error) {
-	m.handles, m.joined = make(Handles, len(m.names)), joinLocks(ctx)
+	m.handles = make(Handles, len(m.names))
+	m.kept = make(map[int]*Handle)
+	m.granted = make(map[int]bool)
+	m.silence = minSilence
 	defer func() { // also if a wrapper or an Observer panics
-		m.joined.close()
 		if all == nil {
 			m.giveBack(ctx)
 		}
 	}()
-	if err := m.takeNext(nil); err != nil {
+	if err := m.takeOne(ctx, 0, nil); err != nil {
 		return nil, err
 	}
 	if len(m.names) == 1 {
 		return m.handles, nil
 	}
-	if err := m.takeRest(); err != nil {
+	if err := m.takeRest(ctx); err != nil {
 		return nil, err
 	}
 	if err := m.handles.whyNotHeld(m.op()); err != nil {
@@ -68,21 +86,37 @@ func (m *multiLock) take(ctx context.Context) (all Handles, err error) {
 	return m.handles, nil
 }
 
-func (m *multiLock) takeRest() (err error) {
-	for window := len(m.names); m.kept < len(m.names) && err == nil; {
-		before := m.kept
-		if n := min(window, len(m.names)-m.kept); n > 1 && !isWrapper(m.locker) {
-			err = m.takeTogether(n)
+func (m *multiLock) takeRest(ctx context.Context) (err error) {
+	window := 2 * len(m.names)
+	if isWrapper(m.locker) {
+		window = 0
+	}
+	for len(m.kept) < len(m.names) && err == nil {
+		before := m.next
+		if next := m.lacking(max(window, 1)); len(next) > 1 {
+			err = m.takeTogether(ctx, next)
+			passed := (m.next - before + len(m.names)) % len(m.names)
+			window = max(window/2, 2*passed, 2) // so the tries grow only linearly with the names
 		} else {
-			err = m.takeNext(m.lastErr)
+			err = m.takeOne(ctx, next[0], nil)
 		}
-		window = 2 * (m.kept - before) // so there are at most three tries for each name in all
 	}
 	return err
 }
 
+// lacking returns the next n positions that it does not hold, or as many as there are.
+func (m *multiLock) lacking(n int) []int {
+	positions := make([]int, 0, min(n, len(m.names)-len(m.kept)))
+	for p := m.next; len(positions) < cap(positions); p = (p + 1) % len(m.names) {
+		if m.kept[p] == nil {
+			positions = append(positions, p)
+		}
+	}
+	return positions
+}
+
 // isWrapper reports whether l has a user's methods. They may change names and options, or wait and
-// retry by themselves, so it is safe neither to bypass them nor to call them out of order.
+// retry by themselves, so it is not safe to bypass them, or to call TryAcquire in place of Acquire.
 func isWrapper(l Locker) bool {
 	switch l.(type) {
 	case *locker, *lazyLocker:
@@ -91,23 +125,12 @@ func isWrapper(l Locker) bool {
 	return true
 }
 
-// takeNext takes the next name with the Locker's own method. Unless lastErr is nil, it is the reason
-// to report if ctx is done before the store answers.
-func (m *multiLock) takeNext(lastErr error) error {
-	take := m.locker.TryAcquire
-	if m.wait {
-		take = m.locker.Acquire
-	}
-	opts := m.opts
-	if lastErr != nil {
-		opts = append(slices.Clip(opts), settings.LastErr(lastErr))
-	}
-	if m.waited > 0 && settings.MaxWaitOf(m.opts) > 0 {
-		opts = append(slices.Clip(opts), settings.Waited(m.waited))
-	}
-	i := m.order[m.kept]
+// takeOne takes the name at position p with the Locker's own method. refusal is the error of a try
+// that has just failed for that name, or nil.
+func (m *multiLock) takeOne(ctx context.Context, p int, refusal error) error {
+	i := m.order[p]
 	began := driver.Now()
-	h, err := take(m.joined.ctx, m.names[i], opts...)
+	h, err := m.callLocker(ctx, p, refusal)
 	switch {
 	case err != nil:
 		return err
@@ -115,88 +138,153 @@ func (m *multiLock) takeNext(lastErr error) error {
 		return fmt.Errorf("%s %.64q: %w: the Locker returned no Handle", m.op(), m.names[i], ErrInvalid)
 	}
 	now := driver.Now()
-	if h.waited {
+	if h.waited || refusal != nil {
 		m.waited += now.Sub(began)
+	}
+	if !h.waited {
+		m.allowForAnswer(now.Sub(began))
 	}
 	if h.waitedFor != nil {
 		m.lastErr = &earlierWaitError{held: h.waitedFor, until: now.Add(m.waited)}
 	}
-	m.handles[i] = h
-	m.keep(h)
+	m.keep(p, h)
 	return nil
 }
 
-// takeTogether is steps 2 and 3 for the next n names. It keeps at least one, or returns an error.
-func (m *multiLock) takeTogether(n int) error {
-	ctx, first := m.joined.ctx, m.handles[m.order[0]]
+// callLocker calls Acquire or TryAcquire, and meanwhile gives back the locks that a wait must not keep.
+func (m *multiLock) callLocker(ctx context.Context, p int, refusal error) (*Handle, error) {
+	name := m.names[m.order[p]]
+	if !m.wait {
+		return m.locker.TryAcquire(ctx, name, m.opts...)
+	}
+	opts := m.optionsAfter(refusal)
+	if len(m.kept) == 0 {
+		return m.locker.Acquire(ctx, name, opts...)
+	}
+	guard := guardLocks(m.kept, p, m.silence, m.patience)
+	defer func() {
+		if expired := guard.stop(); expired {
+			m.startOver()
+		}
+	}()
+	if refusal != nil {
+		guard.beginWait()
+	}
+	return m.locker.Acquire(context.WithValue(ctx, guardKey{}, guard), name, opts...)
+}
+
+// optionsAfter returns the options for an Acquire. They say how much of MaxWait is spent, and what to
+// report if ctx is done before the store answers.
+func (m *multiLock) optionsAfter(refusal error) []Option {
+	opts := slices.Clip(m.opts)
+	if held, ok := errors.AsType[*HeldError](refusal); ok {
+		opts = append(opts, settings.LastErr(held))
+	} else if m.lastErr != nil {
+		opts = append(opts, settings.LastErr(m.lastErr))
+	}
+	if m.waited > 0 && settings.MaxWaitOf(m.opts) > 0 {
+		opts = append(opts, settings.Waited(m.waited))
+	}
+	return opts
+}
+
+// takeTogether is steps 2 and 3 for the given positions.
+func (m *multiLock) takeTogether(ctx context.Context, positions []int) error {
+	first := m.handles[m.order[0]]
 	l, s := first.l, first.settings // by now the store is open, and has accepted the options
-	tries := m.tryNext(l, s, n)
-	var failed *tryResult
-	for i, t := range tries {
+	tries, silence := m.try(ctx, l, s, positions)
+	for _, t := range tries {
 		if t.h != nil {
 			l.observeTry(ctx, s, t)
 		}
-		switch {
-		case failed == nil && t.h != nil:
-			m.keep(t.h)
-		case failed == nil:
-			failed = &tries[i]
-		case t.h != nil:
-			t.h.giveUp()
-		}
 	}
-	if failed == nil {
+	k := m.chooseFailure(positions, tries)
+	if k < 0 {
 		return nil
 	}
+	failed := &tries[k]
 	full, isFull := errors.AsType[*contract.FullError](failed.err)
 	neverFits := isFull && len(m.names) > full.Capacity
 	if neverFits {
 		failed.err = fmt.Errorf("%w: %d locks at once, but the store has room for %d: %s", ErrUnsupported, len(m.names), full.Capacity, full.Remedy)
 	}
-	_, timedOut := errors.AsType[*maxWaitError](failed.err)
-	if isFull || timedOut || !m.wait {
+	if isFull || !m.wait {
 		l.observeTry(ctx, s, *failed)
 		return l.wrap(m.op(), failed.name, failed.err)
 	}
-	if held, ok := errors.AsType[*HeldError](failed.err); ok {
-		return m.takeNext(held)
+	if silence > 0 && s.MaxWait > 0 && !errors.Is(failed.err, ErrHeld) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, s.MaxWait-silence, &maxWaitError{s.MaxWait})
+		defer cancel()
+		m.lastErr = cmp.Or(m.lastErr, fault.ErrNoAnswer)
 	}
-	return m.takeNext(m.lastErr) // waits through an outage too, and reports an error that will not pass
+	return m.takeOne(ctx, positions[k], failed.err) // waits through an outage too, and reports an error that will not pass
 }
 
-// tryNext tries the next n names together, and puts their Handles where giveBack finds them.
-func (m *multiLock) tryNext(l *locker, s *settings.Lock, n int) []tryResult {
-	ctx, try := m.joined.ctx, l.try
+// chooseFailure returns the index of the try to wait for or to report, or -1 if none has failed. That is
+// the next name that was never granted, or else the first in byte order.
+func (m *multiLock) chooseFailure(positions []int, tries []tryResult) int {
+	chosen := -1
+	for k, p := range positions {
+		switch {
+		case tries[k].err == nil:
+		case !m.granted[p]:
+			return k
+		case chosen < 0 || p < positions[chosen]:
+			chosen = k
+		}
+	}
+	return chosen
+}
+
+// try tries the positions together, and keeps what it gets. If it gave up on a silent store, it
+// returns after how long.
+func (m *multiLock) try(ctx context.Context, l *locker, s *settings.Lock, positions []int) ([]tryResult, time.Duration) {
+	tries := make([]tryResult, len(positions))
+	for k, p := range positions {
+		tries[k].name = m.names[m.order[p]]
+	}
+	var silence time.Duration
 	if m.wait {
-		try = l.tryInTurn
+		silence = l.tryUntilSilent(ctx, tries, s, min(m.silence, cmp.Or(s.MaxWait, m.silence)))
+		m.allowForAnswer(silence)
+	} else {
+		tryTogether(ctx, tries, s, l.try)
 	}
-	if m.wait && s.MaxWait > 0 { // the tries queue behind each other, so each answer restarts the time
-		limited, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		silence := time.AfterFunc(s.MaxWait, func() { cancel(&maxWaitError{s.MaxWait}) })
-		defer silence.Stop()
-		ctx = limited
-		try = func(ctx context.Context, name string, s *settings.Lock) (*Handle, error) {
-			defer silence.Reset(s.MaxWait)
-			return l.tryInTurn(ctx, name, s)
+	for k, t := range tries {
+		if t.h != nil {
+			m.keep(positions[k], t.h)
 		}
 	}
-	next, tries := m.order[m.kept:m.kept+n], make([]tryResult, n)
-	for k, i := range next {
-		tries[k].name = m.names[i]
-	}
-	tryTogether(ctx, tries, s, try)
-	for k, i := range next {
-		if h := tries[k].h; h != nil {
-			m.handles[i] = h
-		}
-	}
-	return tries
+	return tries, silence
 }
 
-func (m *multiLock) keep(h *Handle) {
-	m.kept++
-	m.joined.add(h)
+// allowForAnswer notes how long the store has taken for an answer, so that a slow one does not count
+// as silent.
+func (m *multiLock) allowForAnswer(took time.Duration) { m.silence = max(m.silence, 4*took) }
+
+// keep adds the lock at position p, and goes on after it.
+func (m *multiLock) keep(p int, h *Handle) {
+	m.handles[m.order[p]] = h
+	m.kept[p] = h
+	m.next = (p + 1) % len(m.names)
+	if m.granted[p] {
+		return
+	}
+	m.granted[p] = true
+	if len(m.granted) == len(m.names) {
+		m.patience = 2 * m.waited
+	}
+}
+
+// startOver notes that all locks were given back. If the patience has run out, each name must be
+// granted again before a wait keeps any.
+func (m *multiLock) startOver() {
+	m.kept = make(map[int]*Handle)
+	if len(m.granted) == len(m.names) {
+		clear(m.granted)
+		m.patience = 0
+	}
 }
 
 func (m *multiLock) op() string {
@@ -229,47 +317,4 @@ func (m *multiLock) giveBack(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// maxParallelTries limits the tries that one caller has under way. A store without batches, such as
-// S3, must answer them all within the timeout of one.
-const maxParallelTries = 256
-
-// tryResult is the outcome of a try. It has neither h nor err if the name was not tried.
-type tryResult struct {
-	name string
-	h    *Handle
-	err  error
-	took time.Duration
-}
-
-// tryTogether begins the tries in order, and none after a failure. It lets those under way finish,
-// since a request without an answer could take its lock after the caller has returned.
-func tryTogether(ctx context.Context, tries []tryResult, s *settings.Lock, try takeFunc) {
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	end := int64(len(tries))
-	for range min(end, maxParallelTries) {
-		workers.Go(func() {
-			for i := next.Add(1) - 1; i < end; i = next.Add(1) - 1 {
-				t, began := &tries[i], driver.Now()
-				t.h, t.err = try(ctx, t.name, s)
-				t.took = driver.Now().Sub(began)
-				if t.err != nil {
-					next.Store(end)
-				}
-			}
-		})
-	}
-	workers.Wait()
-}
-
-// observeTry tells the Observer of a try that has ended, since it must be called on the caller's goroutine.
-func (l *locker) observeTry(ctx context.Context, s *settings.Lock, t tryResult) {
-	if l.observer == nil {
-		return
-	}
-	token, _ := t.h.Token()
-	l.emit(ctx, Event{Kind: EventCall, Name: t.name, Owner: s.Owner})
-	l.emit(ctx, Event{Kind: EventWait, Name: t.name, Owner: s.Owner, Token: token, Took: t.took, Err: l.wrap("try", t.name, t.err)})
 }

@@ -3,7 +3,6 @@ package apitest
 import (
 	"context"
 	"errors"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -120,43 +119,29 @@ func (s slow) Acquire(ctx context.Context, name string, opts ...lock.Option) (*l
 	return s.Locker.Acquire(ctx, name, opts...)
 }
 
-// TestAllLosesOne: a lock that is lost while the next is waited for is taken again;
+// TestAllLosesOne: a lock that is lost while the next is requested is taken again;
 // when all are held, the loss of one is that of all.
 func TestAllLosesOne(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := memory.NewStore()
-		l := inMemory(t, s)
-		b, err := l.Acquire(t.Context(), "b")
-		if err != nil {
-			t.Fatal(err)
+		l := lockerOn(t, distant(s))
+		time.AfterFunc(roundTrip+time.Millisecond, func() {
+			if !s.Break("a") {
+				t.Error("a is not held while All requests b")
+			}
+		})
+		hs, err := lock.All(t.Context(), l, []string{"a", "b"})
+		if err != nil || hs.Err() != nil {
+			t.Fatalf("All: %v, Err: %v", err, hs.Err())
 		}
-		type result struct {
-			hs  lock.Handles
-			err error
-		}
-		got := make(chan result, 1)
-		go func() {
-			hs, err := lock.All(t.Context(), l, []string{"a", "b"})
-			got <- result{hs, err}
-		}()
-		synctest.Wait()
-		if !s.Break("a") {
-			t.Error("a is not held while All waits for b")
-		}
-		synctest.Wait()
-		_ = b.Release(t.Context())
-		r := <-got
-		if r.err != nil || r.hs.Err() != nil {
-			t.Fatalf("All: %v, Err: %v", r.err, r.hs.Err())
-		}
-		ctx, cancel := r.hs.Join(t.Context())
+		ctx, cancel := hs.Join(t.Context())
 		defer cancel()
 		s.Break("b")
 		synctest.Wait()
-		if cause := context.Cause(ctx); !errors.Is(cause, lock.ErrLost) || !errors.Is(r.hs.Err(), lock.ErrLost) {
-			t.Errorf("after the loss of b: %v, Err %v, want ErrLost", cause, r.hs.Err())
+		if cause := context.Cause(ctx); !errors.Is(cause, lock.ErrLost) || !errors.Is(hs.Err(), lock.ErrLost) {
+			t.Errorf("after the loss of b: %v, Err %v, want ErrLost", cause, hs.Err())
 		}
-		if err := r.hs.Release(t.Context()); !errors.Is(err, lock.ErrLost) {
+		if err := hs.Release(t.Context()); !errors.Is(err, lock.ErrLost) {
 			t.Errorf("Release: %v, want ErrLost", err)
 		}
 		if h, err := l.TryAcquire(t.Context(), "a"); err != nil {
@@ -253,17 +238,23 @@ func TestMinHoldWithoutRenewal(t *testing.T) {
 func TestAllGivesBackWhatIsLost(t *testing.T) {
 	for range 300 {
 		s := memory.NewStore()
-		l := inMemory(t, s)
-		b, err := l.Acquire(expect.Context(t), "b")
+		b, err := inMemory(t, s).Acquire(expect.Context(t), "b")
 		if err != nil {
 			t.Fatal(err)
 		}
-		go func() {
-			for !s.Break("a") {
-				runtime.Gosched()
+		breakFirst := sync.OnceFunc(func() {
+			go func() {
+				s.Break("a")
+				_ = b.Release(context.Background())
+			}()
+		})
+		l, err := lock.New(s, lock.Observe(func(_ context.Context, e lock.Event) {
+			if e.Kind == lock.EventCall && e.Name == "b" {
+				breakFirst()
 			}
-			_ = b.Release(context.Background())
-		}()
+		}))
+		expect.OK(t, err)
+		t.Cleanup(func() { l.Close() })
 		hs, err := lock.All(expect.Context(t), l, []string{"a", "b"}, lock.MinHold(time.Millisecond))
 		if err != nil {
 			t.Fatal(err)

@@ -6,4 +6,7 @@
 // capacity. To compare two rules, run both on the same new seeds:
 //
 //	go test -v ./test/overload -run Long -first 50000 -seeds 1000
+//
+// shop_test.go draws shops whose orders lock several articles each, and checks that one stuck article
+// does not fail the orders for others. With -v it prints their waits.
 package overload
