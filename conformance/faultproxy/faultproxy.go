@@ -31,6 +31,9 @@ var (
 	HoldReplies = Mode{fault: "hold replies"} // requests reach the server, its replies wait for the next mode
 
 	HoldRequests = Mode{fault: "hold requests"} // requests wait for the next mode, or for longer: see Overtake
+
+	// Dead is like Blackhole, but its connections, old and new, stay silent in every later mode.
+	Dead = Mode{fault: "dead"}
 )
 
 // Delay delays everything by d, in each direction.
@@ -41,6 +44,7 @@ type Proxy struct {
 	target   string
 	listener *net.TCPListener
 	requests atomic.Int64
+	accepted atomic.Int64
 	running  sync.WaitGroup
 
 	mu      sync.Mutex
@@ -57,6 +61,7 @@ type pair struct {
 	open           atomic.Int32 // directions that have not ended
 	lost           atomic.Bool  // bytes of a direction, or its proper end, were lost
 	forgotten      atomic.Bool  // see Forget
+	dead           atomic.Bool  // see Dead
 	gone           chan struct{}
 	once           sync.Once
 
@@ -84,14 +89,29 @@ func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 // request at a time, that is the number of its requests.
 func (p *Proxy) Requests() int64 { return p.requests.Load() }
 
+// Accepted returns how many connections clients have opened so far.
+func (p *Proxy) Accepted() int64 { return p.accepted.Load() }
+
+// Connections returns how many connections are open. Those that have lost data count until they are reset.
+func (p *Proxy) Connections() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.pairs)
+}
+
 // SetMode sets the mode for all data that have not been forwarded yet.
 func (p *Proxy) SetMode(m Mode) {
 	p.mu.Lock()
 	p.mode, p.holdAt = m, 0
+	if m == Dead {
+		for c := range p.pairs {
+			c.dead.Store(true)
+		}
+	}
 	close(p.changed)
 	p.changed = make(chan struct{})
 	p.mu.Unlock()
-	p.cut(func(c *pair) bool { return c.lost.Load() })
+	p.cut(func(c *pair) bool { return c.lost.Load() && !c.dead.Load() })
 }
 
 // HoldRequestsAfter lets n more requests pass, as Requests counts them, and then sets the
@@ -126,6 +146,17 @@ func (p *Proxy) Overtake() (deliver func()) {
 
 // Cut resets all live connections (RST, not FIN).
 func (p *Proxy) Cut() { p.cut(func(*pair) bool { return true }) }
+
+// HangUp closes all live connections in order (FIN), as a server does with idle ones.
+func (p *Proxy) HangUp() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.pairs {
+		c.client.Close()
+		c.reset()
+		delete(p.pairs, c)
+	}
+}
 
 // Forget resets the server's side of all live connections. The clients notice only when
 // they next send something, as behind a firewall that has lost its state.
@@ -196,22 +227,25 @@ func (p *Proxy) accept() {
 		if err != nil {
 			return
 		}
+		p.accepted.Add(1)
 		p.running.Go(func() { p.serve(&pair{client: client, gone: make(chan struct{})}) })
 	}
 }
 
-// serve connects a new client to the server. In the mode Blackhole the server never
-// learns of it.
+// serve connects a new client to the server. In the modes Blackhole and Dead the server
+// never learns of it.
 func (p *Proxy) serve(c *pair) {
-	if mode, _ := p.now(); mode != Blackhole && mode != Refuse {
+	mode, _ := p.now()
+	if mode != Blackhole && mode != Dead && mode != Refuse {
 		if server, err := net.DialTimeout("tcp", p.target, 5*time.Second); err == nil {
 			c.server = server.(*net.TCPConn)
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	c.dead.Store(mode == Dead || p.mode == Dead)
 	switch {
-	case p.closed, p.mode == Refuse, c.server == nil && p.mode != Blackhole:
+	case p.closed, p.mode == Refuse, c.server == nil && p.mode != Blackhole && !c.dead.Load():
 		c.reset()
 		return
 	case c.server == nil:
@@ -258,7 +292,7 @@ func (p *Proxy) carry(c *pair, bytes []byte, to *net.TCPConn, replies bool) bool
 		}
 		var wait <-chan time.Time
 		switch {
-		case mode == Blackhole, mode == DropReplies && replies:
+		case c.dead.Load(), mode == Blackhole, mode == DropReplies && replies:
 			c.lost.Store(true)
 			return true
 		case mode == HoldReplies && replies, mode == HoldRequests && !replies:
