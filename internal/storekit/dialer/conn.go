@@ -16,18 +16,19 @@ const silenceLimit = 500 * time.Millisecond
 type conn struct {
 	net.Conn
 	dialer *Dialer
-	name   string   // host:port, as configured
-	host   *host    // nil for an IP address, and for a name that the user's Dial resolves
-	addr   string   // as in host.addrs
-	state  *address // of addr; nil without a host
+	name   string    // host:port, as configured
+	host   *host     // nil for an IP address, and for a name that the user's Dial resolves
+	addr   string    // as in host.addrs
+	state  *address  // of addr; nil without a host
+	dialed time.Time // when the dial began
 	opened time.Time
 
-	answered atomic.Bool  // the server has sent something
-	waiting  atomic.Int64 // since when a write is unanswered, counted from opened; 0 if none is
+	heard   atomic.Int64 // when the server last sent something, counted from dialed; 0 if it has not
+	waiting atomic.Int64 // since when a write is unanswered, counted from opened; 0 if none is
 }
 
 func (c *conn) Write(p []byte) (int, error) {
-	if c.host != nil && c.waiting.Load() == 0 {
+	if c.waiting.Load() == 0 {
 		c.waiting.Store(max(int64(time.Since(c.opened)), 1))
 	}
 	return c.Conn.Write(p)
@@ -35,17 +36,30 @@ func (c *conn) Write(p []byte) (int, error) {
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.host != nil && n > 0 {
-		c.answered.Store(true)
+	if n > 0 {
+		c.noteRead()
 		c.waiting.Store(0)
 	}
 	return n, err
 }
 
+// heardAt returns when the server last sent something, or zero.
+func (c *conn) heardAt() time.Time {
+	if heard := c.heard.Load(); heard != 0 {
+		return c.dialed.Add(time.Duration(heard))
+	}
+	return time.Time{}
+}
+
+// isOverdue reports whether a request has gone unanswered for silenceLimit.
+func (c *conn) isOverdue() bool {
+	waiting := time.Duration(c.waiting.Load())
+	return waiting > 0 && time.Since(c.opened)-waiting >= silenceLimit
+}
+
 // Close also puts the address last if the server was silent, so no store has to report a timeout.
 func (c *conn) Close() error {
-	waiting := time.Duration(c.waiting.Load())
-	silent := !c.answered.Load() || waiting > 0 && time.Since(c.opened)-waiting >= silenceLimit
+	silent := c.heard.Load() == 0 || c.isOverdue()
 	d := c.dialer
 	d.mu.Lock()
 	if _, open := d.conns[c]; open && c.host != nil {

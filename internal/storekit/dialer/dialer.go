@@ -10,6 +10,7 @@
 //  4. A name is looked up every LookupInterval, and connections to addresses that it has
 //     left are replaced: see LeaveAfter.
 //  5. A user's function that hangs blocks nobody past the end of their ctx.
+//  6. A new connection that stays silent does not delay the next one: see Hedge and CloseDead.
 package dialer
 
 import (
@@ -68,6 +69,9 @@ type Dialer struct {
 	hosts   map[string]*host // by name, without a port
 	conns   map[*conn]struct{}
 	probing map[string]bool // by host:port
+
+	greetings map[string]greeting // by host:port
+	checking  map[string]bool     // by host:port: see CloseDead
 }
 
 // New returns a Dialer, which must be closed.
@@ -82,6 +86,8 @@ func New(config Config) *Dialer {
 		}
 	}
 	d := &Dialer{config: config, hosts: make(map[string]*host), conns: make(map[*conn]struct{}), probing: make(map[string]bool)}
+	d.greetings = make(map[string]greeting)
+	d.checking = make(map[string]bool)
 	d.life, d.cancel = context.WithCancel(context.Background())
 	return d
 }
@@ -138,12 +144,16 @@ func (d *Dialer) dialOne(ctx context.Context, network, addr string, c *conn) (ne
 		ctx, cancel = context.WithTimeout(ctx, d.config.Timeout)
 		defer cancel()
 	}
-	began := time.Now()
+	c.dialed = time.Now()
+	d.track(ctx, c)
 	raw, err := await.Call(ctx, func() (net.Conn, error) { return d.config.Dial(ctx, network, addr) }, closeConn)
+	if err == nil {
+		d.track(ctx, c) // the dial of another address may have begun meanwhile
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		if ctx.Err() == nil || time.Since(began) >= fallbackDelay {
+		if ctx.Err() == nil || time.Since(c.dialed) >= fallbackDelay {
 			c.host.avoid(c.addr)
 		}
 		if _, wrapped := errors.AsType[*net.OpError](err); !wrapped && ctx.Err() != nil {
