@@ -29,14 +29,17 @@ func (s *session) checkAtServer(st *store) {
 	}
 }
 
-// brokenReleases returns the claims of the releases that have no answer because the session has ended.
-// A server that has answered that it is read-only still had the session.
-func (s *session) brokenReleases(requests []request) (broken []*driver.Claim) {
+// brokenClaims returns the claims of the releases and tries that have no answer because the session has
+// ended. A server that has answered that it is read-only still had the session.
+func (s *session) brokenClaims(requests []request) (broken []*driver.Claim) {
 	if s.ctx.Err() == nil || errors.Is(context.Cause(s.ctx), errReadOnly) {
 		return nil
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, r := range requests {
-		if r.isRelease() && r.claim.State == driver.Unknown {
+		mayTryAgain := r.isTake() && !r.queue && !s.dialing
+		if (r.isRelease() || mayTryAgain) && r.claim.State == driver.Unknown {
 			broken = append(broken, r.claim)
 		}
 	}

@@ -119,6 +119,7 @@ func (s *session) execute(statement func(context.Context) error) (driver.Instant
 	}
 	s.mu.Lock()
 	s.busy = false
+	s.lastTook = driver.Now().Sub(sent)
 	s.mu.Unlock()
 	return sent, classifyError(err)
 }
@@ -129,12 +130,20 @@ func (s *session) begin(now driver.Instant) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastSent, s.busy = now, true
-	for _, h := range s.locks {
-		if h.granted {
-			return s.timeout
-		}
+	if s.holdsLocks() {
+		return s.timeout
 	}
 	return min(s.timeout, requestTimeout)
+}
+
+// holdsLocks reports whether a lock of the session was granted. s.mu is held.
+func (s *session) holdsLocks() bool {
+	for _, h := range s.locks {
+		if h.granted {
+			return true
+		}
+	}
+	return false
 }
 
 // queryMap returns the rows of a query with two columns, by the first.

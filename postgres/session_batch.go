@@ -58,9 +58,11 @@ func (st *store) groupBySession(batches []sessionBatch, claims []*driver.Claim) 
 	return batches
 }
 
-// runBatch opens the batch's session if necessary, and answers its claims.
+// runBatch opens the batch's session if necessary, and answers its claims. If an older session turns
+// out to be closed, it repeats the tries on a new one.
 func (st *store) runBatch(ctx context.Context, b sessionBatch) {
-	if b.s == nil {
+	isNew := b.s == nil
+	if isNew {
 		s, err := st.pool.enter(ctx, b.ttl)
 		if err != nil {
 			for _, c := range b.claims {
@@ -75,6 +77,18 @@ func (st *store) runBatch(ctx context.Context, b sessionBatch) {
 		b.s = s
 	}
 	b.s.do(ctx, b.claims)
+	if isNew || !isHangUp(b.s.err()) {
+		return
+	}
+	again := sessionBatch{ttl: b.s.ttl}
+	for _, c := range b.claims {
+		if c.Op == driver.Take && !c.Queue && c.State == driver.Gone {
+			again.claims = append(again.claims, c)
+		}
+	}
+	if len(again.claims) > 0 {
+		st.runBatch(ctx, again)
+	}
 }
 
 // do takes and frees locks for claims that are attached to this session, and answers them. If there

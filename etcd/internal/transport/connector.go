@@ -48,8 +48,9 @@ type connector struct {
 // route is the state of one endpoint. connector.mu guards conn and err.
 type route struct {
 	endpoint string
-	conn     *serverConn // nil if there is none
-	err      error       // of the last attempt to connect
+	conn     *serverConn  // nil if there is none
+	err      error        // of the last attempt to connect
+	dials    atomic.Int32 // calls of dialRoute that are under way
 }
 
 func newConnector(config clientv3.Config, prefix string) *connector {
@@ -152,7 +153,7 @@ func (c *connector) connect(ctx context.Context, r *route) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	old, _ := c.connOf(r)
-	s, err := c.dial(ctx, r.endpoint, r.endpoint)
+	s, err := c.dialRoute(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -227,13 +228,27 @@ func (c *connector) replaceAll() {
 		} else if isRejection(r.err) {
 			continue
 		}
-		c.bg.Go(func() {
-			ctx, cancel := context.WithTimeout(c.life, dialTimeout+RequestTimeout)
-			defer cancel()
-			if !c.waitsOnlyForLogin(r) {
-				_ = c.connect(ctx, r)
-			}
-		})
+		isHedging := c.direct && r.dials.Load() > 0
+		if !isHedging {
+			c.bg.Go(func() { c.replace(r) })
+		}
+	}
+}
+
+// replace connects r anew. It goes on while the attempts time out and r's connection answers nothing.
+func (c *connector) replace(r *route) {
+	old, _ := c.connOf(r)
+	answers := c.answers.Load()
+	for !c.waitsOnlyForLogin(r) {
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(c.life, dialTimeout+RequestTimeout)
+		_ = c.connect(ctx, r)
+		cancel()
+		current, _ := c.connOf(r)
+		stillSilent := old != nil && current == old && c.answers.Load() == answers
+		if !stillSilent || time.Since(began) < dialTimeout || r.dials.Load() > 0 {
+			return
+		}
 	}
 }
 

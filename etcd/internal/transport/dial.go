@@ -54,13 +54,14 @@ func (c *connector) dial(ctx context.Context, endpoint, addr string) (*serverCon
 		grpc.WithIdleTimeout(0),
 	}
 	if c.direct {
-		opts = append(opts, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.dialer.Dial(ctx, "tcp", addr) }))
+		dial := c.dialer.ForAttempt(ctx)
+		opts = append(opts, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, "tcp", addr) }))
 	}
 	var err error
 	if s.ClientConn, err = grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), opts...); err != nil {
 		return nil, err
 	}
-	s.keep = context.AfterFunc(ctx, func() { _ = s.Close() })
+	s.keep = context.AfterFunc(ctx, s.close)
 	connecting, cancel := context.WithTimeout(ctx, dialTimeout+time.Second)
 	defer cancel()
 	s.Connect()
@@ -68,6 +69,26 @@ func (c *connector) dial(ctx context.Context, endpoint, addr string) (*serverCon
 	s.WaitForStateChange(connecting, connectivity.Connecting)
 	return s, nil
 }
+
+// dialRoute is dial for a route, with further attempts while the server is silent.
+func (c *connector) dialRoute(ctx context.Context, r *route) (*serverConn, error) {
+	r.dials.Add(1)
+	defer r.dials.Add(-1)
+	s, err := c.dialer.Hedge(ctx, func(attempt context.Context) (*serverConn, error) {
+		s, err := c.dial(attempt, r.endpoint, r.endpoint)
+		if err == nil && !s.keep() {
+			return nil, attempt.Err()
+		}
+		return s, err
+	}, (*serverConn).close)
+	if err != nil {
+		return nil, err
+	}
+	s.keep = context.AfterFunc(ctx, s.close)
+	return s, nil
+}
+
+func (s *serverConn) close() { _ = s.Close() }
 
 // avoid puts the server's address last among those of its name.
 func (s *serverConn) avoid() {

@@ -78,7 +78,7 @@ func (m *member) hasMoved() bool { return dialer.Moved(m.Socket()) }
 
 // shrink closes the unused connections, except for one.
 func (p *pool) shrink() {
-	for ticks := time.Tick(maxIdle); ; {
+	for ticks := time.Tick(maxIdle / 5); ; {
 		select {
 		case <-ticks:
 			p.own.CloseIdle(1, (*member).isUnused)

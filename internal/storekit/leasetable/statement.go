@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/engine/fault"
 	"github.com/interlock-go/lock/internal/storekit/lease"
 )
 
@@ -22,6 +23,19 @@ const drainInterval = 5 * time.Second
 // calls f again with another connection. It returns when ctx ends, even if the driver does not,
 // as lib/pq does not with a silent server. So f must not write to the caller's variables.
 func (t *table) withConn[T any](ctx context.Context, f func(Conn) (T, error)) (T, error) {
+	return t.run(ctx, atMostOnce, f)
+}
+
+// delivery says how often a statement may reach the server.
+type delivery uint8
+
+const (
+	atMostOnce delivery = iota
+	// repeatable statements get a second connection if theirs turns out to be closed.
+	repeatable
+)
+
+func (t *table) run[T any](ctx context.Context, d delivery, f func(Conn) (T, error)) (T, error) {
 	result, err := await.Call(ctx, func() (result T, err error) {
 		for tries, limit := 1, 0; ; tries++ {
 			m, err := t.pool.get(ctx)
@@ -46,9 +60,11 @@ func (t *table) withConn[T any](ctx context.Context, f func(Conn) (T, error)) (T
 			case class == classCommit, err != nil && m.TxStatus().needsCommit():
 				t.pool.drop(m)
 			case class == classOther:
+				wasClosed := m.Broken() || fault.IsHangUp(err)
+				notSent := t.pool.shared == nil && errors.Is(err, sqldriver.ErrBadConn) // not every driver of an application keeps that promise
 				t.pool.putFailed(m)
-				if tries == 1 && t.pool.shared == nil && errors.Is(err, sqldriver.ErrBadConn) {
-					continue // nothing was sent. Not every driver of an application keeps that promise
+				if tries == 1 && (notSent || wasClosed && d == repeatable) {
+					continue
 				}
 			default:
 				m.used = time.Now()
@@ -83,8 +99,9 @@ func (t *table) queryOn[T any](ctx context.Context, conn Conn, scan func(Scanner
 	return rows, t.commit(ctx, conn, false)
 }
 
+// query is for statements that change no existing row.
 func (t *table) query[T any](ctx context.Context, scan func(Scanner) (T, error), statement string, args ...any) ([]T, error) {
-	return t.withConn(ctx, func(conn Conn) ([]T, error) { return t.queryOn(ctx, conn, scan, statement, args...) })
+	return t.run(ctx, repeatable, func(conn Conn) ([]T, error) { return t.queryOn(ctx, conn, scan, statement, args...) })
 }
 
 func scanOne[T any](row Scanner) (value T, err error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -72,8 +73,42 @@ func (c *Client) Unresolved() (names []string) {
 	return names
 }
 
-// dial connects to a server.
+// dial connects to a server, with further attempts while TCP's or TLS's handshake gets no answer.
 func (c *Client) dial(ctx context.Context, server Endpoint, timeout time.Duration) (net.Conn, error) {
+	dial := func(ctx context.Context) (net.Conn, error) { return c.dialOnce(ctx, server, timeout) }
+	return c.dialer.Hedge(ctx, dial, func(conn net.Conn) { _ = conn.Close() })
+}
+
+// redial is dial for a server that may be silent. Without TLS, it first waits until the server answers
+// a status request on a new connection. A session's handshake cannot be hedged: each copy
+// would take the session from the one before.
+func (c *Client) redial(ctx context.Context, server Endpoint, timeout time.Duration) (net.Conn, error) {
+	if c.config.TLS == nil {
+		ask := func(ctx context.Context) (struct{}, error) { return struct{}{}, c.awaitAnswer(ctx, server, timeout) }
+		if _, err := c.dialer.Hedge(ctx, ask, func(struct{}) {}); err != nil {
+			return nil, err
+		}
+	}
+	return c.dial(ctx, server, timeout)
+}
+
+// awaitAnswer returns nil once the server has answered or closed a new connection.
+func (c *Client) awaitAnswer(ctx context.Context, server Endpoint, timeout time.Duration) error {
+	conn, err := c.dialOnce(ctx, server, timeout)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	_ = conn.SetDeadline(time.Now().Add(timeout))
+	_, _ = conn.Write([]byte("srvr")) // if it fails, so does the read
+	if _, err := conn.Read(make([]byte, 1024)); errors.Is(err, os.ErrDeadlineExceeded) {
+		return fmt.Errorf("handshake timed out after %v: %w", timeout, os.ErrDeadlineExceeded)
+	}
+	return ctx.Err()
+}
+
+func (c *Client) dialOnce(ctx context.Context, server Endpoint, timeout time.Duration) (net.Conn, error) {
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -2,6 +2,7 @@ package zkclient
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"time"
 
@@ -29,6 +30,7 @@ func (s *Session) reconnectLoop() {
 	var next *serverConn            // the replacement of the last connection
 	sure := true                    // no server of this round is likely to answer the next one
 	var refusedSince driver.Instant // the first failed login since a connection worked
+	timedOut := false               // the last attempt got no answer
 	delay := backoff.Exponential{Min: 2 * minReconnectDelay, Max: time.Second}
 	for failures := 0; s.ctx.Err() == nil; {
 		if next == nil {
@@ -42,7 +44,8 @@ func (s *Session) reconnectLoop() {
 		timeout := s.replyTimeout(failures / n)
 		var err error
 		if next == nil {
-			next, err = s.connect(server, timeout)
+			next, err = s.connect(server, timeout, timedOut)
+			timedOut = errors.Is(err, os.ErrDeadlineExceeded)
 		}
 		if s.ctx.Err() != nil { // which ends the connection too
 			return
@@ -105,8 +108,12 @@ func (s *Session) reconnectLoop() {
 }
 
 // connect makes the session's next connection.
-func (s *Session) connect(server Endpoint, timeout time.Duration) (*serverConn, error) {
-	conn, err := s.client.dial(s.ctx, server, timeout)
+func (s *Session) connect(server Endpoint, timeout time.Duration, afterTimeout bool) (*serverConn, error) {
+	dial := s.client.dial
+	if afterTimeout {
+		dial = s.client.redial
+	}
+	conn, err := dial(s.ctx, server, timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -60,7 +60,7 @@ func (s *Session) serve(sc *serverConn, replyTimeout time.Duration) *serverConn 
 			continue
 		}
 		timeout := max(replyTimeout, s.replyTimeout(failures/len(servers)))
-		if conn, err := s.client.dial(sc.ctx, other, timeout); err == nil {
+		if conn, err := s.client.redial(sc.ctx, other, timeout); err == nil {
 			if !moved && !late(replyTimeout) { // so a long distance alone never replaces a connection
 				conn.Close()
 				continue
