@@ -25,7 +25,18 @@ func Classify(err error, permanent func(error) bool) error {
 	case permanent(err) || urltls.IsLasting(err) || IsForbiddenByFIPS(err):
 		return fmt.Errorf("%w: %w", lock.ErrRefused, err)
 	}
-	return fmt.Errorf("%w: %w", lock.ErrUnavailable, err)
+	return fmt.Errorf("%w: %w", lock.ErrUnavailable, nameConnectionLimit(err))
+}
+
+// nameConnectionLimit adds the setting that a full SQL server's own message leaves out.
+func nameConnectionLimit(err error) error {
+	switch {
+	case SQLState(err) == "53300":
+		return fmt.Errorf("%w (close other connections, or raise max_connections or the CONNECTION LIMIT of the role or database)", err)
+	case MySQLNumber(err) == 1040:
+		return fmt.Errorf("%w (close other connections, or raise max_connections)", err)
+	}
+	return err
 }
 
 func hasClass(err error) bool {
