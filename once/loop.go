@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 )
 
 const (
-	// The pause after a failed attempt doubles between these two. It begins lower if periods are short.
+	// The pause after an error of the store doubles between these two. It begins lower if periods are
+	// short. Package jobrun has the pauses after a failure of the job.
 	shortestPause = time.Second
 	longestPause  = 5 * time.Minute
 
@@ -31,13 +33,13 @@ const (
 // host. It calls [Do] with opts, and begins with the current period. So a job that is due runs at
 // once, unless [StartWithin] has passed.
 //
-// If fn fails, or its host dies, another host takes over. A host tries again after pauses that grow
-// from a second to five minutes, until the next period begins. It waits for the lock for as long,
-// whatever the Locker's MaxWait is. Periods that pass entirely during a long run or an outage are
-// skipped, and [Run].Previous shows the gap.
+// If fn fails or panics, or its host dies, another host takes over. The hosts try again after the pauses
+// that the package comment describes, until the next period begins. Loop waits for the lock for as long,
+// whatever the Locker's MaxWait is. The Locker's MaxHold limits each attempt. Periods that pass
+// entirely during a long run or an outage are skipped, and [Run].Previous shows the gap.
 //
-// Loop logs fn's errors and missed periods, to the Locker's [lock.Logger] or else to [slog.Default]. It
-// does not recover from a panic. It returns only after fn has returned, for one of these reasons:
+// Loop logs fn's errors, its panics with their stacks, and missed periods, to the Locker's [lock.Logger]
+// or else to [slog.Default]. It returns only after fn has returned, for one of these reasons:
 //
 //   - ctx has ended. Loop returns nil.
 //   - The Locker was closed. Loop returns lock.ErrClosed.
@@ -102,29 +104,23 @@ type loop struct {
 	open   context.Context // ends when Close begins
 }
 
-// run repeats Do until the period has succeeded, is over or cannot start, or Loop must end. It
+// run repeats attempts until the period has succeeded, is over or cannot start, or Loop must end. It
 // returns only an error that will not pass.
 func (lp *loop) run(ctx context.Context, p period) error {
 	if p.start.IsZero() {
 		return nil
 	}
 	pause := backoff.Exponential{Min: min(shortestPause, p.end.Sub(p.start)/10), Max: longestPause}
-	succeeded := false
+	var last outcome
 	for {
-		var failure error
-		wait := lock.MaxWait(max(time.Until(p.end), shortestWait))
-		err := Do(ctx, lp.locker, lp.name, p.start, func(ctx context.Context, r Run) error {
-			if !succeeded { // otherwise only the record is missing
-				failure = lp.fn(ctx, r)
-				succeeded = failure == nil
-			}
-			return failure
-		}, slices.Concat([]lock.Option{wait}, lp.opts)...)
-		if err == nil {
+		var err error
+		last, err = lp.attempt(ctx, p, last)
+		failure := last.failure
+		if err == nil || failure == nil && isPaused(err) { // the pause outlasts the period, or ctx
 			return nil
 		}
 		ending := ctx.Err() != nil || lp.open.Err() != nil
-		interrupted := ending && isInterruption(ctx, failure)
+		interrupted := ending && jobrun.IsInterruption(ctx, failure)
 		missed := failure == nil && errors.Is(err, ErrMissed)
 		switch {
 		case failure != nil && !interrupted:
@@ -140,11 +136,58 @@ func (lp *loop) run(ctx context.Context, p period) error {
 		if ending || missed {
 			return nil
 		}
+		if last.counted && failure != nil {
+			pause.Reset() // just long enough for a waiting host to get the lock
+		}
 		if !lp.sleep(ctx, min(pause.Next(), time.Until(p.end))) || !p.isCurrent() {
 			return nil
 		}
 	}
 }
+
+// outcome is what has become of fn in an attempt.
+type outcome struct {
+	failure   error
+	counted   bool // see [jobrun.Attempt].Counted
+	succeeded bool // in this attempt or an earlier one, so only the record may be missing
+}
+
+// attempt is Do for the period p, after an attempt with the outcome last.
+func (lp *loop) attempt(ctx context.Context, p period, last outcome) (outcome, error) {
+	o := outcome{succeeded: last.succeeded}
+	j := jobrun.Job{
+		Locker: lp.locker, Name: lp.name, Scheduled: p.start, Wait: true,
+		Loops: true, NoPause: last.succeeded, JustFailed: last.failure != nil,
+	}
+	wait := lock.MaxWait(max(time.Until(p.end), shortestWait))
+	a, err := begin(ctx, j, slices.Concat([]lock.Option{wait}, lp.opts))
+	if err != nil {
+		return o, err
+	}
+	o.counted = a.Counted
+	err = run(ctx, a, func(ctx context.Context, r Run) error {
+		if !o.succeeded {
+			o.failure = lp.call(ctx, r)
+			o.succeeded = o.failure == nil
+		}
+		return o.failure
+	})
+	return o, err
+}
+
+// call calls fn, and returns its panic as an error.
+func (lp *loop) call(ctx context.Context, r Run) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = &panicError{value: fmt.Sprint(value), stack: string(debug.Stack())}
+		}
+	}()
+	return lp.fn(ctx, r)
+}
+
+type panicError struct{ value, stack string }
+
+func (e *panicError) Error() string { return "panic: " + e.value }
 
 // awaitEnd returns when the period is over, or Loop must end.
 func (lp *loop) awaitEnd(ctx context.Context, p period) {
@@ -166,11 +209,6 @@ func (lp *loop) sleep(ctx context.Context, d time.Duration) bool {
 	return false
 }
 
-// isInterruption reports whether fn's error only says that ctx has ended, or Close has begun.
-func isInterruption(ctx context.Context, err error) bool {
-	return isAny(err, context.Canceled, ctx.Err(), context.Cause(ctx), lock.ErrClosed)
-}
-
 // isTemporary reports whether a later attempt may succeed after this error of Do.
 func isTemporary(err error) bool {
 	return isAny(err, lock.ErrHeld, lock.ErrUnavailable, lock.ErrLost, lock.ErrReleased, ErrMissed)
@@ -181,5 +219,9 @@ func isAny(err error, targets ...error) bool {
 }
 
 func (lp *loop) log(ctx context.Context, level slog.Level, text string, p period, err error) {
-	loggerOf(lp.locker).Log(ctx, level, text, "job", lp.name, "period", p.start, "err", err)
+	args := []any{"job", lp.name, "period", p.start, "err", err}
+	if panicked, ok := errors.AsType[*panicError](err); ok {
+		args = append(args, "stack", panicked.stack)
+	}
+	loggerOf(lp.locker).Log(ctx, level, text, args...)
 }

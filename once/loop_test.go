@@ -69,11 +69,14 @@ func TestLoop_ThreeHostsWithFailuresAndOutages_EachPeriodSucceedsOnce(t *testing
 			var log, done journal
 			l, random := locktest.New(t), rand.New(rand.NewPCG(seed, 1))
 			var running sync.Mutex
+			attempts := map[time.Time]int{}
 			for range 3 {
 				startLoop(t, l.Another(log.logger()), hourly, func(_ context.Context, r once.Run) error {
 					running.Lock() // which would stop virtual time if runs overlapped
 					defer running.Unlock()
-					if time.Sleep(time.Second); random.IntN(3) > 0 {
+					time.Sleep(time.Second)
+					attempts[r.Scheduled]++
+					if random.IntN(3) > 0 && attempts[r.Scheduled] < 9 { // there is time for nine
 						return errJob
 					}
 					fmt.Fprintln(&done, r.Scheduled.Hour(), "done")
@@ -106,8 +109,8 @@ func TestLoop_JobKeepsFailing_RetriesWithGrowingPausesAndNeverEnds(t *testing.T)
 			})
 			time.Sleep(time.Hour + time.Millisecond)
 			attempts := strings.Count(runs.String(), "0")
-			if attempts < 15 || attempts > 35 {
-				t.Errorf("%v: %d attempts in an hour, want about 25", result, attempts)
+			if attempts != 11 {
+				t.Errorf("%v: %d attempts in an hour, want 11", result, attempts)
 			}
 			runs.wantCount(t, "1", 1) // on time, although a pause was under way
 			log.wantCount(t, `level=ERROR msg="once: the job failed"`, attempts+1)

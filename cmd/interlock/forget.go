@@ -13,11 +13,13 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
+	"github.com/interlock-go/lock/internal/feature/jobrun"
 	"github.com/interlock-go/lock/once"
 )
 
 const forgetLong = `Forget removes the record of the last success of the job NAME, and prints what it was. The
 next "interlock run --once-per" then runs its period, even if that has succeeded before.
+It also removes the count of failed attempts, and so ends their pause.
 
 Use it when a wrong clock has put the record in the future, or when a job is retired. To
 repeat one period, use "interlock run --rerun". Forget does not affect the lock, and a job
@@ -52,7 +54,7 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 	// Opening for writing may create the store's prefix, with this user as its owner.
 	last, unreadable := lastSuccess(ctx, readOnly, name, attemptTimeout)
 	switch {
-	case unreadable == nil && last.IsZero():
+	case unreadable == nil && last.IsZero() && !jobrun.HasAttempts(ctx, readOnly, name):
 		warnIfStoreURL(cmd, name)
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s has no record\n", format.Name(name))
 		o.notePrefix()
@@ -78,6 +80,8 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 		}{redact.Name(name), last})
 	case unreadable != nil:
 		_, err = fmt.Fprintf(out, "removed the record of %s, which could not be read: %s\n", format.Name(name), format.OneLine(unreadable.Error()))
+	case last.IsZero():
+		_, err = fmt.Fprintf(out, "removed the failed attempts of %s, which has no recorded success\n", format.Name(name))
 	default:
 		_, err = fmt.Fprintf(out, "removed the record of %s; its last success was %s\n", format.Name(name), describePeriod(last, time.Now()))
 	}

@@ -34,6 +34,12 @@ If it restricts both the day and the weekday, a date must match either, or both 
 the weekday. One that cron and Kubernetes read differently, such as '0 3 */2 * 1', is refused.
 After --rerun of an old period, LOCK_PREVIOUS may be later than LOCK_PERIOD.
 
+After five quick failures or crashes in one period, all hosts together start COMMAND only
+after pauses that grow from 3 to 58 minutes, or to a sixth of the period. Run waits for a
+pause if --wait is long enough, for at most 58 minutes in all; otherwise it exits with 75,
+whatever --conflict-exit-code is. Hourly retries, a new period, --rerun and a run from a
+terminal never wait for a pause. An attempt does not count if a signal to run stops it.
+
 After an edit of PERIOD, the last success stands for the nearest period, so the job does
 not repeat it. Until a later period begins, run exits with 80, since another job with the
 same NAME would leave the same record. If the job has moved by at most a day, it exits
@@ -67,7 +73,8 @@ Exit codes are COMMAND's own, 128+n if signal n killed it, or:
      64  invalid arguments, file or URL
      69  store unavailable, or access denied; or the job's success was not recorded
      71  operating system error
-     75  lock held by another owner, or ticket in use (see --conflict-exit-code)
+     75  lock held by another owner, or ticket in use (see --conflict-exit-code); or the
+         job keeps failing, and its next attempt is not due
      79  lock lost, unless COMMAND failed by itself; --max-hold exceeded; stale ticket
      80  period missed: --start-within has passed, or the record is in the future or
          belongs to another schedule
@@ -139,7 +146,7 @@ func newRun(code *int) *cobra.Command {
 	f.Var(&o.wait, "wait", `how long to wait for the lock, such as 30s, or "forever" (default: try once)`)
 	f.Var(&o.period, "once-per", "run once per period, such as 1h, 1d or 'CRON_TZ=Europe/Berlin 30 2 * * *'")
 	f.Var(&o.scheduled, "scheduled", "with --once-per: run the period that contains this time (default now)")
-	f.BoolVar(&o.rerun, "rerun", false, "with --once-per: run even if the period has succeeded")
+	f.BoolVar(&o.rerun, "rerun", false, "with --once-per: run even if the period has succeeded, or the job is pausing after failures")
 	f.StringArrayVar(&o.locks, "lock", nil, "with --once-per: also hold the lock of this `name`; repeat the flag for several")
 	f.Var((*durationFlag)(&o.startWithin), "start-within", "with --once-per: do not start later than this into the period (exit code 80)")
 	f.StringVar(&o.ticket, "ticket", "", "run under the lock of this ticket, and omit NAME")

@@ -126,7 +126,7 @@ func caseWarnings(log string) string {
 	for text := range strings.Lines(log) {
 		var line struct{ Level, Msg, Event string }
 		json.Unmarshal([]byte(text), &line)
-		for _, event := range []string{"foreign-record", "future-record", "missed-period", "not-recorded", "wrong-time"} {
+		for _, event := range []string{"foreign-record", "future-record", "missed-period", "not-counted", "not-recorded", "wrong-time"} {
 			if line.Level == "WARN" && (line.Msg == event || line.Event == event) {
 				events = append(events, event)
 			}

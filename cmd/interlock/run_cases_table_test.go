@@ -127,7 +127,7 @@ var jobCases = []jobCase{
 		want: caseOutcome{"unrecorded", "10:00", "", ""}, within: 45 * time.Second},
 	{name: "stopped just before the store returns", params: "ttl=10m", meanwhile: meanwhile{storeIs(storeDown, 9, 22), stopAt(20)},
 		want: caseOutcome{"ok", "10:00", "10:00", ""}},
-	{name: "record is refused", meanwhile: meanwhile{storeIs(writesRefused, -1, 600)}, want: caseOutcome{"unrecorded", "10:00", "", ""}, within: 11 * time.Second},
+	{name: "record is refused", meanwhile: meanwhile{storeIs(writesRefused, -1, 600)}, want: caseOutcome{"unrecorded", "10:00", "", "not-counted"}, within: 11 * time.Second},
 	{name: "one write is never answered", meanwhile: meanwhile{storeIs(writesHang, 9, 11)}, want: caseOutcome{"ok", "10:00", "10:00", ""}, within: time.Minute},
 	{name: "store loses the record", start: "10:30", record: "10:00", meanwhile: meanwhile{forgetAt(-1)}, want: caseOutcome{"ok", "10:00", "10:00", ""}, process: true},
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
 	"github.com/interlock-go/lock/internal/feature/jobrun"
 )
 
@@ -46,9 +47,9 @@ func (s *plainSource) take(ctx context.Context, r *report.Reporter, l lock.Locke
 	return grant{handle: h}, err
 }
 
-func (s *plainSource) giveBack(h *lock.Handle, succeeded bool) (keptLock, error) {
+func (s *plainSource) giveBack(h *lock.Handle, end supervise.Ending) (keptLock, error) {
 	var notRecorded error
-	if s.skipIfDone > 0 && succeeded {
+	if s.skipIfDone > 0 && end.Succeeded() {
 		if err := s.done.set(h.Context()); err != nil {
 			notRecorded = fmt.Errorf("%w: %w", jobrun.ErrNotRecorded, err)
 		} else {

@@ -24,7 +24,7 @@ func (s *ticketSource) take(ctx context.Context, r *report.Reporter, l lock.Lock
 	return grant{handle: h}, err
 }
 
-func (s *ticketSource) giveBack(h *lock.Handle, _ bool) (keptLock, error) {
+func (s *ticketSource) giveBack(h *lock.Handle, _ supervise.Ending) (keptLock, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
 	_, err := h.Detach(ctx, s.minTTL) // a later expiry stays

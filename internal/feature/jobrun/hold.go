@@ -2,6 +2,8 @@ package jobrun
 
 import (
 	"context"
+	"errors"
+	"slices"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/feature/private"
@@ -14,11 +16,23 @@ func (a *Attempt) Run(ctx context.Context, work func(locked context.Context) err
 		return nil
 	}
 	return hold(ctx, a.Held, func(locked context.Context) error {
-		if err := work(locked); err != nil {
-			return err
+		err := work(locked)
+		if err == nil {
+			return a.Record(ctx)
 		}
-		return a.Record(ctx)
+		// The end of a timeout is a failure.
+		stopped := errors.Is(ctx.Err(), context.Canceled) || private.UntilClose(a.job.Locker).Err() != nil
+		if stopped && IsInterruption(ctx, err) {
+			a.Uncount(ctx)
+		}
+		return err
 	})
+}
+
+// IsInterruption reports whether the work's error only says that ctx has ended, or Close has begun.
+func IsInterruption(ctx context.Context, err error) bool {
+	ends := []error{context.Canceled, ctx.Err(), context.Cause(ctx), lock.ErrClosed}
+	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
 }
 
 // hold is lock.Do for several locks that are held already. lock.FromContext finds the first.

@@ -7,13 +7,14 @@
 //  1. A period that is done is skipped, and waits for no lock. That is an error if the record is in
 //     the future, or that of another schedule: see conflict.go.
 //  2. Otherwise the job takes its locks, and reads the record again under them.
-//  3. A period that is still not done starts, unless its deadline has passed.
+//  3. A period that is still not done starts, unless its deadline has passed. After failed attempts
+//     it first waits for a pause that all hosts share: see attempts.go and pause.go.
 //  4. A start just before the end of a period that is done counts for the next period.
 //  5. A start that has missed its period warns of that, and counts for a later one that is about to
 //     begin, or has begun and may still start.
 //
-// The caller does the work, calls [Attempt.Record] if that succeeded, and releases the locks.
-// [Attempt.Run] does that for a function.
+// The caller does the work, calls [Attempt.Record] if that succeeded or [Attempt.Uncount] if it was
+// stopped, and releases the locks. [Attempt.Run] does that for a function.
 package jobrun
 
 import (
@@ -51,7 +52,12 @@ type Job struct {
 	StartWithin time.Duration // of the period's beginning; 0 for no deadline
 
 	Wait  bool // for the locks, and for a store that is down
-	Rerun bool // even if the period is done or its deadline has passed
+	Rerun bool // even if the period is done, its deadline has passed, or a pause has not
+
+	WaitLimit  time.Duration // of Wait, if Locker has one that is not a lock.MaxWait
+	NoPause    bool          // the attempt neither waits for a pause nor counts
+	Loops      bool          // no scheduler paces the attempts, so every pause applies, whatever the limit of Wait
+	JustFailed bool          // on this host, so other hosts should try first
 
 	InspectHolder bool // spend a request on ErrBlocked even before the deadline
 
@@ -65,9 +71,14 @@ type Attempt struct {
 	Last   time.Time    // the record; zero if there is none
 	Held   lock.Handles // the job's own lock comes first; nil if the period is skipped
 
-	job    Job
-	waited time.Duration // for locks
-	warned []Event
+	Counted bool // if the work fails, the next attempt waits for a pause
+
+	job     Job
+	waited  time.Duration // for locks and pauses
+	paused  time.Duration // the part of waited for pauses
+	earlier attempts      // the record before this attempt was counted
+	awaited attempts      // the record whose whole pause has passed in this process
+	warned  []Event
 }
 
 // Begin returns with the job's locks if the period is to run, and without them if it is done.
@@ -83,7 +94,12 @@ func (j Job) Begin(ctx context.Context) (*Attempt, error) {
 	a.checkTime()
 	err = a.decide(ctx)
 	next, early := a.nextIfEarly()
+	_, paused := errors.AsType[*PausedError](err)
 	switch later, ok := a.nextAfterMiss(err); {
+	case paused && early && ctx.Err() == nil:
+		a.warnf(MissedPeriod, "%v; this start counts for the period %s", err, Format(next))
+	case paused:
+		return nil, err
 	case ok && ctx.Err() == nil:
 		a.warnf(MissedPeriod, "%v; this start counts for the period %s", a.missed(), Format(later))
 		next = later
@@ -141,6 +157,20 @@ func (j Job) check() (time.Time, error) {
 
 // decide applies rules 1 to 3, and sets Held if the period is to run.
 func (a *Attempt) decide(ctx context.Context) error {
+	for {
+		err := a.decideOnce(ctx)
+		paused, ok := errors.AsType[*PausedError](err)
+		if !ok {
+			return err
+		}
+		if err := a.awaitPause(ctx, paused); err != nil {
+			return err
+		}
+	}
+}
+
+// decideOnce is decide without the wait for a pause.
+func (a *Attempt) decideOnce(ctx context.Context) error {
 	found, err := a.read(ctx)
 	switch {
 	case err == nil && a.isDone(found):
@@ -191,6 +221,19 @@ func (a *Attempt) decideLocked(ctx context.Context, held lock.Handles) error {
 		}
 		return nil
 	}
+	if err := a.checkStart(held, err); err != nil {
+		return err
+	}
+	err = a.admit(ctx)
+	if err := a.checkStart(held, err); err != nil { // time has passed
+		return err
+	}
+	a.Held = held
+	return nil
+}
+
+// checkStart returns why the work may not start now. err is that of the last request under held.
+func (a *Attempt) checkStart(held lock.Handles, err error) error {
 	// After a loss another host may have run the period, and a read that it ended is no outage.
 	if err := cmp.Or(held.Err(), err); err != nil {
 		return err
@@ -199,7 +242,6 @@ func (a *Attempt) decideLocked(ctx context.Context, held lock.Handles) error {
 	if a.isLate() || len(held) < len(a.names()) {
 		return a.missed()
 	}
-	a.Held = held
 	return nil
 }
 

@@ -16,6 +16,8 @@ const (
 	WrongTime     Event = "wrong-time"     // other hosts would not pass the same scheduled time
 	NotRecorded   Event = "not-recorded"   // the work has ended without an error, and has no record
 	MissedPeriod  Event = "missed-period"  // the start goes on to a later period
+	Paused        Event = "paused"         // the job keeps failing, and the start waits for a long pause
+	NotCounted    Event = "not-counted"    // the record of attempts cannot be used
 )
 
 // toleratedSkew is how far another host's clock may be ahead.
