@@ -70,7 +70,9 @@ func (l *locker) observeTry(ctx context.Context, s *settings.Lock, t tryResult) 
 	if l.observer == nil {
 		return
 	}
-	token, _ := t.h.Token()
-	l.emit(ctx, Event{Kind: EventCall, Name: t.name, Owner: s.Owner})
-	l.emit(ctx, Event{Kind: EventWait, Name: t.name, Owner: s.Owner, Token: token, Took: t.took, Err: l.wrap("try", t.name, t.err)})
+	l.emit(ctx, newEvent(EventCall, t.name, s, nil))
+	ev := newEvent(EventWait, t.name, s, t.h)
+	ev.Took = t.took
+	ev.Err = l.wrap("try", t.name, t.err)
+	l.emit(ctx, ev)
 }

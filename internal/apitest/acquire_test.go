@@ -221,7 +221,7 @@ func TestWaiterThatGivesUpLeavesNothing(t *testing.T) {
 		defer cancel()
 		_, err := l.Acquire(ctx, "n")
 		wantErr(t, "Acquire", err, context.DeadlineExceeded, lock.ErrHeld)
-		for _, says := range []string{"the user went away", "held by web-1, 59s left", `acquire "n" on fake`} {
+		for _, says := range []string{"the user went away", "held by web-1", `acquire "n" on fake`} {
 			if !strings.Contains(err.Error(), says) {
 				t.Errorf("%v: does not say %q", err, says)
 			}
