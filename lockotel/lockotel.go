@@ -12,6 +12,7 @@
 //	interlock.waiters           up-down counter  callers that are waiting in Acquire or TryAcquire
 //	interlock.wait.duration     histogram, s     from the call of Acquire to its end, by outcome
 //	interlock.held              up-down counter  locks that are held
+//	interlock.hold.oldest_age   gauge, s         how long the oldest of them has been held, leaders' locks aside
 //	interlock.hold.duration     histogram, s     from the grant to the release or the loss, by outcome
 //	interlock.losses            counter          locks that were lost, by cause
 //	interlock.renewal.duration  histogram, s     from the request to the answer or the failure
@@ -81,6 +82,7 @@ type observer struct {
 	waits, holds, renews metric.Float64Histogram
 	waiters, held        metric.Int64UpDownCounter
 	losses, failures     metric.Int64Counter
+	ages                 holdAges
 	begun                sync.Map // the attribute sets for which begin has run
 }
 
@@ -95,7 +97,8 @@ func Observe(o Options) (lock.SetupOption, error) {
 	}
 	meter := o.Meter.Meter(scope)
 	ob := &observer{class: o.Class, tracer: o.Tracer.Tracer(scope)}
-	var errs [7]error
+	ob.ages.classes = make(map[attribute.Distinct]*classHolds)
+	var errs [8]error
 	histogram := func(name, what string) (metric.Float64Histogram, error) {
 		return meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(what),
 			metric.WithExplicitBucketBoundaries(0.001, 0.01, 0.05, 0.1, 0.25, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 900, 3600))
@@ -107,6 +110,8 @@ func Observe(o Options) (lock.SetupOption, error) {
 	ob.waiters, errs[4] = meter.Int64UpDownCounter("interlock.waiters", metric.WithUnit("{caller}"), metric.WithDescription("Callers currently waiting for a lock."))
 	ob.losses, errs[5] = meter.Int64Counter("interlock.losses", metric.WithUnit("{lock}"), metric.WithDescription("Locks lost while held."))
 	ob.failures, errs[6] = meter.Int64Counter("interlock.renewal.failures", metric.WithUnit("{renewal}"), metric.WithDescription("Renewals that the store did not confirm."))
+	_, errs[7] = meter.Float64ObservableGauge("interlock.hold.oldest_age", metric.WithUnit("s"),
+		metric.WithDescription("How long the oldest lock has been held, other than a leader's."), metric.WithFloat64Callback(ob.ages.observe))
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, fmt.Errorf("lockotel: %w", err)
 	}
@@ -129,12 +134,14 @@ func (ob *observer) observe(ctx context.Context, e lock.Event) {
 		ob.span(ctx, "lock wait", e)
 		if e.Err == nil {
 			ob.held.Add(ctx, 1, lockIs)
+			ob.ages.add(e, set, 1)
 			ob.begin(ctx, set)
 		}
 	case lock.EventHold:
 		ob.holds.Record(ctx, e.Took.Seconds(), lockIs, ended)
 		ob.span(ctx, "lock hold", e)
 		ob.held.Add(ctx, -1, lockIs)
+		ob.ages.add(e, set, -1)
 	case lock.EventRenew:
 		ob.renews.Record(ctx, e.Took.Seconds(), lockIs)
 		if e.Err != nil {
