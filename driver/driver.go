@@ -203,7 +203,8 @@ type Answer struct {
 	// Holder is the holder's label, with Queued and Held, if it is known.
 	Holder string
 
-	// HeldFor is how long that holder has had the lock, without its wait, or 0 if that is not known.
+	// HeldFor is how long that holder had had the lock at about Claim.Sent, without its wait, or 0 if
+	// that is not known.
 	HeldFor time.Duration
 
 	// Again is the longest pause before the next Take, with Queued and Held. If it is 0,

@@ -44,6 +44,7 @@ type Entry struct {
 	Lost   bool          // the lock was taken away. Its holder learns that with the next renewal; others are kept out until then
 
 	// HeldFor is how long a holder has had the lock, without its wait, or 0 if that is not known.
+	// Use the server's clock if it has one.
 	HeldFor time.Duration
 
 	// Detachable says that the lock was taken for a ticket, so it may last although the

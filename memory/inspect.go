@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 var _ driver.Inspector = (*Store)(nil)
@@ -22,7 +23,7 @@ func (s *Store) Inspect(_ context.Context, name string) ([]driver.Entry, error) 
 }
 
 // List implements [driver.Inspector].
-func (s *Store) List(_ context.Context, prefix string) iter.Seq2[driver.Entry, error] {
+func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	var all []driver.Entry
 	s.mu.Lock()
 	for name := range s.queues {
@@ -30,7 +31,10 @@ func (s *Store) List(_ context.Context, prefix string) iter.Seq2[driver.Entry, e
 			continue
 		}
 		queue := s.queue(name)
-		for _, p := range queue[:holders(queue)] {
+		if !contract.WantsWaiters(ctx) {
+			queue = queue[:holders(queue)]
+		}
+		for _, p := range queue {
 			all = append(all, p.entry(name))
 		}
 	}

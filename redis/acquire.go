@@ -37,7 +37,7 @@ func (s *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
 
 // setRequest returns a plain SET that takes the lock only if its key does not exist.
 func (x *exchange) setRequest(c *driver.Claim, e *claimState) redisconn.Request {
-	x.value = c.ID + " 0 " + c.Owner
+	x.value = c.ID + " 0-" + x.ttl.String() + " " + c.Owner
 	x.words = [...]any{"set", &e.keys.Lock, &x.value, "NX", "PX", &x.ttl}
 	return redisconn.Command(x.words[:]...)
 }
@@ -92,9 +92,9 @@ func handleAcquireError(c *driver.Claim, e *claimState, x *exchange) {
 // handleHeld answers a Take that found the lock held. The claim is Held only if it needs no Free: it
 // is not in the queue, and no earlier Take has written or may still arrive. Otherwise it is Queued.
 //
-// The reply is {the lock's value, its remaining TTL in ms, the number of waiters ahead}.
+// The reply is that of acquireScript or acquireSharedScript.
 func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
-	if len(reply) != 3 {
+	if len(reply) < 4 {
 		c.Err = fmt.Errorf("%w: unexpected reply of %d elements", driver.ErrUnsupported, len(reply))
 		return
 	}
@@ -102,10 +102,15 @@ func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
 	value, _ := reply[0].(string)
 	left, _ := reply[1].(int64)
 	waitersAhead, _ := reply[2].(int64)
+	now, _ := reply[3].(int64)
 	if left >= 0 { // negative if no expiry is known
 		c.Left = time.Duration(max(left, 1)) * time.Millisecond
 	}
-	c.Holder = s.keyspace.Holder(value)
+	c.Holder, c.HeldFor = s.keyspace.Holder(value, c.Left, now)
+	if len(reply) > 4 {
+		member, _ := reply[4].(string)
+		c.HeldFor = redisconn.HeldFor(member, 0, now)
+	}
 	c.State = driver.Held
 	if e.unanswered || e.written {
 		c.State = driver.Queued

@@ -41,7 +41,7 @@ func (s *store) retryWithLockKey(ctx context.Context, c *driver.Claim, x *exchan
 	case c.Op == driver.Free:
 		s.handleRelease(c, &x.Request, v)
 	case redisconn.IsEmpty(x.Err()):
-		s.handleHeld(c, e, []any{"", int64(-1), int64(0)})
+		s.handleHeld(c, e, []any{"", int64(-1), int64(0), int64(0)})
 	default:
 		s.handleAcquire(c, x, v)
 	}

@@ -127,8 +127,8 @@ func (s *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 		e := c.Data.(*claimState)
 		// The lock's key replaces the two keys of the queue, which may not exist. While a Cluster
 		// migrates the hash slot, it refuses a script that names a missing key.
-		args := append(make([]any, 0, 9), &e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders())
-		x.Request = renewSharedScript.Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, e.slot)...)
+		args := append(make([]any, 0, 10), &e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders())
+		x.Request = renewSharedScript.Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, e.slot, e.granted)...)
 		requests[i] = &x.Request
 	}
 	v := s.sendRenewals(ctx, claims, requests)

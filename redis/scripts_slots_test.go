@@ -88,7 +88,7 @@ func (m *semaphoreModel) take(others int) {
 }
 
 func (m *semaphoreModel) member(c claim) string {
-	return fmt.Sprintf("%s %d%s %s", c.ID, c.Others, m.s.entry(c).slot, c.Owner)
+	return fmt.Sprintf("%s %d%s-%d %s", c.ID, c.Others, m.s.entry(c).slot, m.s.entry(c).granted, c.Owner)
 }
 
 // end ends the hold of c by a release, by expiry or by Break.

@@ -18,7 +18,7 @@ func TestTakeRenewFree(t *testing.T) {
 	c := s.claim("sku:42")
 	c.TTL = 20 * time.Second
 	must(t, c.Take(ctx))
-	if v := admin.Get(ctx, "interlock:{sku:42}").Val(); v != c.ID+" 0 owner of sku:42" || c.Token != 0 {
+	if v := admin.Get(ctx, "interlock:{sku:42}").Val(); v != c.ID+" 0-20000 owner of sku:42" || c.Token != 0 {
 		t.Errorf("the lock's key holds %q, token %d", v, c.Token)
 	}
 	if err := c.Take(ctx); err != nil {

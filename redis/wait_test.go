@@ -94,7 +94,7 @@ func TestLastMillisecond(t *testing.T) {
 	for left, most := range map[int64]time.Duration{0: 20 * time.Millisecond, 1: 20 * time.Millisecond, -1: redisconn.LookEvery, 60_000: redisconn.LookEvery} {
 		s, c := new(store), new(driver.Claim)
 		s.sub = redisconn.NewSubscription(nil, "", true, nil)
-		s.handleHeld(c, &claimState{wakeup: make(chan struct{})}, []any{"ID 0 owner", left, int64(0)})
+		s.handleHeld(c, &claimState{wakeup: make(chan struct{})}, []any{"ID 0 owner", left, int64(0), int64(0)})
 		if c.Again <= 0 || c.Again > most || (left == -1) != (c.Left == 0) {
 			t.Errorf("PTTL %d: %v left, and the waiter looks again after %v", left, c.Left, c.Again)
 		}

@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -28,6 +29,7 @@ type claimState struct {
 
 	mu        sync.Mutex
 	number    int64          // of the last request
+	first     int64          // the number of the first request; 0 if resumed
 	wasHeld   bool           // a majority has granted the lock
 	released  bool           // the lock was detached, or released and stays for MinHold
 	over      bool           // Free has begun, so nothing may stay on the servers
@@ -98,11 +100,17 @@ func (s *store) stateOf(c *driver.Claim) *claimState {
 	return h
 }
 
-// begin records a new request to the given servers, and returns its number.
+// begin records a new request to the given servers, and returns its number. Until the grant that
+// is the time, so that an entry shows since when the lock is held. Later copies count on from there.
 func (h *claimState) begin(ttl time.Duration, to []int) (number int64) {
+	now := h.s.clocks.now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.number++
+	if !h.wasHeld {
+		h.number = max(h.number, now)
+		h.first = cmp.Or(h.first, h.number)
+	}
 	h.extendExpiry(ttl)
 	select {
 	case <-h.wakeup: // this request makes a pending wake-up redundant

@@ -18,8 +18,9 @@ var _ driver.Inspector = (*store)(nil)
 
 // ballot counts on how many servers each holder has its lock.
 type ballot struct {
-	mu    sync.Mutex
-	votes map[string][]driver.Entry // by ID
+	mu      sync.Mutex
+	votes   map[string][]driver.Entry // by ID
+	waiters map[string]driver.Entry   // by ID, from any server; only List adds them
 }
 
 func (b *ballot) add(e driver.Entry) {
@@ -27,12 +28,17 @@ func (b *ballot) add(e driver.Entry) {
 	defer b.mu.Unlock()
 	if b.votes == nil {
 		b.votes = make(map[string][]driver.Entry)
+		b.waiters = make(map[string]driver.Entry)
 	}
-	b.votes[e.ID] = append(b.votes[e.ID], e)
+	if e.Waits {
+		b.waiters[e.ID] = e
+	} else {
+		b.votes[e.ID] = append(b.votes[e.ID], e)
+	}
 }
 
 // holders returns those that have their locks on a majority. Left is how long that will
-// last.
+// last. HeldFor is the median, since a server may have got its copy late, or have a wrong clock.
 func (b *ballot) holders(quorum int) (all []driver.Entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -41,9 +47,24 @@ func (b *ballot) holders(quorum int) (all []driver.Entry) {
 			continue
 		}
 		slices.SortFunc(votes, func(a, b driver.Entry) int { return cmp.Compare(b.Left, a.Left) })
-		all = append(all, votes[quorum-1])
+		holder := votes[quorum-1]
+		slices.SortFunc(votes, func(a, b driver.Entry) int { return cmp.Compare(a.HeldFor, b.HeldFor) })
+		holder.HeldFor = votes[len(votes)/2].HeldFor
+		all = append(all, holder)
 	}
 	slices.SortFunc(all, func(a, b driver.Entry) int { return cmp.Compare(a.ID, b.ID) })
+	return all
+}
+
+// waiting returns the waiters that have no majority.
+func (b *ballot) waiting(quorum int) (all []driver.Entry) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, e := range b.waiters {
+		if len(b.votes[id]) < quorum {
+			all = append(all, e)
+		}
+	}
 	return all
 }
 
@@ -139,7 +160,7 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 }
 
 // list scans the servers once.
-func (s *store) list(ctx context.Context, prefix string) (holders []driver.Entry, undecided []string, err error) {
+func (s *store) list(ctx context.Context, prefix string) (entries []driver.Entry, undecided []string, err error) {
 	var b ballot
 	var answered atomic.Int32
 	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
@@ -158,7 +179,7 @@ func (s *store) list(ctx context.Context, prefix string) (holders []driver.Entry
 		return nil, nil, err
 	}
 	undecided = b.undecided(s.quorum, len(s.nodes)-int(answered.Load()))
-	return b.holders(s.quorum), undecided, nil
+	return append(b.holders(s.quorum), b.waiting(s.quorum)...), undecided, nil
 }
 
 // Revoke implements [driver.Inspector]. It frees only a lock that its holder has released.

@@ -180,7 +180,7 @@ func (h *claimState) recordRelease(i int, op any, number int64, answer any, cloc
 	s.freeUnanswered = false
 	// The server may have executed a request for the lock after this release, even if that request
 	// returned first. This is ruled out if the release freed what the claim's only request took.
-	mayBeRetaken := s.takeSinceRelease && (answer == replyNo || number > 1)
+	mayBeRetaken := s.takeSinceRelease && (answer == replyNo || number > h.first)
 	staysPresent := s.presence == maybePresent && mayBeRetaken
 	if !staysPresent {
 		s.presence = cleared

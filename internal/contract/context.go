@@ -14,6 +14,7 @@ type (
 	loggerKey         struct{}
 	readOnlyKey       struct{}
 	idsOnlyKey        struct{}
+	waitersKey        struct{}
 )
 
 // LockerDefaults are the default settings of the Locker for which a store is opened.
@@ -69,3 +70,12 @@ func WithIDsOnly(ctx context.Context) context.Context {
 
 // IsIDsOnly reports whether ctx comes from [WithIDsOnly].
 func IsIDsOnly(ctx context.Context) bool { return ctx.Value(idsOnlyKey{}) != nil }
+
+// WithWaiters marks a call of List that should also yield the waiters that Inspect would return, in
+// any order. A store may ignore the mark.
+func WithWaiters(ctx context.Context) context.Context {
+	return context.WithValue(ctx, waitersKey{}, true)
+}
+
+// WantsWaiters reports whether ctx comes from [WithWaiters].
+func WantsWaiters(ctx context.Context) bool { return ctx.Value(waitersKey{}) != nil }

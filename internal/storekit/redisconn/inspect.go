@@ -21,15 +21,15 @@ import (
 // ARGV "1" to read the waiters
 //
 // It answers the lock's value, or ""; its time left in ms; the number of holders in the
-// key holders; the value and the time left of each of them; the id and the entry of each
-// waiter.
+// key holders; the time in µs; the value and the time left of each of those holders; the id and
+// the entry of each waiter.
 var inspectScript = NewScript(`
 local held = redis.call('GET', KEYS[1])
 if held and redis.call('ZRANK', KEYS[4], string.match(held, '^%w*')) then
   held = nil -- a late copy of a request that was given up took it
 end
-local answer = {held == '' and '?' or held or '', redis.call('PTTL', KEYS[1]), 0}
 local t = redis.call('TIME')
+local answer = {held == '' and '?' or held or '', redis.call('PTTL', KEYS[1]), 0, t[1] * 1000000 + t[2]}
 local now = t[1] * 1000 + math.floor(t[2] / 1000)
 if held and string.sub(held, 1, 2) == '* ' then
   local holders = redis.call('ZRANGE', KEYS[5], 0, -1, 'WITHSCORES')
@@ -75,20 +75,21 @@ func (ks Keyspace) inspectResult(name string, r *Request) ([]driver.Entry, error
 		return nil, Explain(r.Err())
 	}
 	answer, _ := r.Val().([]any)
-	if len(answer) < 3 {
+	if len(answer) < 4 {
 		return nil, fmt.Errorf("%w: unexpected reply %v", driver.ErrUnsupported, r.Val())
 	}
 	var all []driver.Entry
 	together, _ := answer[2].(int64)
-	waiters := 3 + 2*int(together)
+	now, _ := answer[3].(int64)
+	waiters := 4 + 2*int(together)
 	if value, _ := answer[0].(string); value != "" && together == 0 {
 		left, _ := answer[1].(int64)
-		all = append(all, ks.holderEntry(name, value, time.Duration(left)*time.Millisecond))
+		all = append(all, ks.holderEntry(name, value, time.Duration(left)*time.Millisecond, now))
 	}
-	for i := 3; i+1 < min(waiters, len(answer)); i += 2 {
+	for i := 4; i+1 < min(waiters, len(answer)); i += 2 {
 		value, _ := answer[i].(string)
 		left, _ := answer[i+1].(int64)
-		e := entryOf(name, value, time.Duration(left)*time.Millisecond)
+		e := entryOf(name, value, time.Duration(left)*time.Millisecond, now)
 		e.Token = 0 // entryOf has read how many others the holder allows
 		all = append(all, e)
 	}
@@ -111,22 +112,26 @@ const ForeignID = "foreign"
 // ownValue matches the values that Interlock writes to a lock's key.
 var ownValue = regexp.MustCompile(`^([0-9A-Z]{26}!? \+?\d+(-\d+)?|\* [0r]) `)
 
-// Holder returns the owner label in the value of a lock's key, or "".
-func (ks Keyspace) Holder(value string) string { return ks.holderEntry("", value, 0).Owner }
+// Holder returns the owner label in the value of a lock's key, or "", and the result of [HeldFor].
+func (ks Keyspace) Holder(value string, left time.Duration, now int64) (owner string, heldFor time.Duration) {
+	e := ks.holderEntry("", value, left, now)
+	return e.Owner, e.HeldFor
+}
 
-func (ks Keyspace) holderEntry(name, value string, left time.Duration) driver.Entry {
+func (ks Keyspace) holderEntry(name, value string, left time.Duration, now int64) driver.Entry {
 	if ks.Raw && !ownValue.MatchString(value) {
 		value = ForeignID
 	}
-	return entryOf(name, value, left)
+	return entryOf(name, value, left, now)
 }
 
 // entryOf reads the value of a lock's key. A value that Interlock did not write counts as a
 // holder too.
-func entryOf(name, value string, left time.Duration) driver.Entry {
+func entryOf(name, value string, left time.Duration, now int64) driver.Entry {
 	e := driver.Entry{Name: name, ID: value, Left: max(left, 0)}
 	if part := strings.SplitN(value, " ", 3); len(part) == 3 {
 		e.Owner = part[2]
+		e.HeldFor = HeldFor(value, left, now)
 		e.Token, _ = strconv.ParseInt(part[1], 10, 64)
 		e.ID, e.Lost = strings.CutSuffix(part[0], "!")
 	}

@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 // scanCount is how many keys a server examines in one SCAN, which takes about a millisecond.
@@ -18,22 +19,34 @@ const scanCount = 500
 
 // listScript reads locks. It skips keys of other types, and locks that are free: see inspectScript.
 //
-// KEYS lock and void, of each
+// KEYS lock, void and queue, of each
 // ARGV "1" to skip values that cannot be Interlock's
 //
-// It answers the key, the value and the remaining TTL in ms of each lock.
+// It answers the time in µs, and then for each lock its key, its value, its remaining TTL in ms,
+// and that of its queue.
 var listScript = NewScript(`
-local answer, n = {}, 0
-for i = 1, #KEYS, 2 do
+local t = redis.call('TIME')
+local answer, n = {t[1] * 1000000 + t[2]}, 1
+for i = 1, #KEYS, 3 do
   local held = redis.pcall('GET', KEYS[i])
   if type(held) == 'string' and (ARGV[1] ~= '1' or #held < 512 and string.find(held, '^%S+ [-+%dr]+ '))
     and type(redis.pcall('ZRANK', KEYS[i + 1], string.match(held, '^%w*'))) ~= 'number' then
     answer[n + 1], answer[n + 2], answer[n + 3] = KEYS[i], held, redis.call('PTTL', KEYS[i])
-    n = n + 3
+    answer[n + 4] = redis.call('PTTL', KEYS[i + 2])
+    n = n + 4
   end
 end
 return answer
 `)
+
+// keysPerLock is the number of keys that listScript takes for each lock.
+const keysPerLock = 3
+
+// listedLock is a lock as listScript found it.
+type listedLock struct {
+	driver.Entry
+	hasQueue bool
+}
 
 // List yields the holders of the locks whose names begin with start. It scans each server in
 // small steps, so that other clients do not wait.
@@ -58,7 +71,7 @@ func (ks Keyspace) List(ctx context.Context, client goredis.UniversalClient, sta
 				if next = nil; p.cursor != 0 {
 					next = ks.scan(ctx, server, p.cursor, pattern)
 				}
-				locks := slices.DeleteFunc(p.entries, func(e driver.Entry) bool {
+				locks := slices.DeleteFunc(p.entries, func(e listedLock) bool {
 					repeated := seen[e.Name]
 					seen[e.Name] = true
 					return repeated
@@ -73,7 +86,7 @@ func (ks Keyspace) List(ctx context.Context, client goredis.UniversalClient, sta
 
 // page is the result of one SCAN.
 type page struct {
-	entries []driver.Entry
+	entries []listedLock
 	cursor  uint64
 	err     error
 }
@@ -86,7 +99,8 @@ func (ks Keyspace) scan(ctx context.Context, server goredis.UniversalClient, cur
 		var keys []any
 		for _, key := range found {
 			if name, ok := ks.name(key); ok {
-				keys = append(keys, key, ks.Keys(name).Void())
+				k := ks.Keys(name)
+				keys = append(keys, key, k.Void(), k.Queue)
 			}
 		}
 		p := page{cursor: next, err: err}
@@ -99,20 +113,21 @@ func (ks Keyspace) scan(ctx context.Context, server goredis.UniversalClient, cur
 }
 
 // readLocks runs listScript on keys, in one pipeline with batch keys a request.
-func (ks Keyspace) readLocks(ctx context.Context, server goredis.UniversalClient, keys []any, batch int) ([]driver.Entry, error) {
+func (ks Keyspace) readLocks(ctx context.Context, server goredis.UniversalClient, keys []any, batch int) ([]listedLock, error) {
 	var requests []*Request
 	for chunk := range slices.Chunk(keys, batch) {
 		requests = append(requests, new(listScript.Run(len(chunk), append(chunk, ks.Raw)...)))
 	}
 	Send(ctx, server, requests...)
-	var entries []driver.Entry
+	var entries []listedLock
 	for i, r := range requests {
-		if batch > 2 && Answered(r.Err()) { // several hash slots, or a key that the user may not read
-			return ks.readLocks(ctx, server, keys, 2)
+		if batch > keysPerLock && Answered(r.Err()) { // several hash slots, or a key that the user may not read
+			return ks.readLocks(ctx, server, keys, keysPerLock)
 		}
 		// A migrating slot rejects missing keys, and the node that imports it redirects without ASKING.
-		if isReply(r.Err(), "TRYAGAIN", "MOVED") {
-			*r = listScript.Run(2, keys[i*batch], keys[i*batch], ks.Raw)
+		isMigrating := isReply(r.Err(), "TRYAGAIN", "MOVED")
+		if isMigrating {
+			*r = listScript.Run(keysPerLock, keys[i*batch], keys[i*batch], keys[i*batch], ks.Raw)
 			r.UseSource() // ASKING would not cover a second attempt
 			Send(ctx, server, new(Command("asking")), r)
 		}
@@ -120,13 +135,18 @@ func (ks Keyspace) readLocks(ctx context.Context, server goredis.UniversalClient
 			return nil, err
 		}
 		reply, _ := r.Val().([]any)
-		for ; len(reply) >= 3; reply = reply[3:] {
+		if len(reply) == 0 {
+			continue
+		}
+		now, _ := reply[0].(int64)
+		for reply = reply[1:]; len(reply) >= 4; reply = reply[4:] {
 			key, _ := reply[0].(string)
 			value, _ := reply[1].(string)
 			left, _ := reply[2].(int64)
+			queueLeft, _ := reply[3].(int64)
 			name, _ := ks.name(key)
-			if e := ks.holderEntry(name, value, time.Duration(left)*time.Millisecond); !ks.Raw || e.ID != ForeignID {
-				entries = append(entries, e)
+			if e := ks.holderEntry(name, value, time.Duration(left)*time.Millisecond, now); !ks.Raw || e.ID != ForeignID {
+				entries = append(entries, listedLock{e, queueLeft > 0 && !isMigrating})
 			}
 		}
 	}
@@ -140,15 +160,17 @@ func isOutOfReach(err error) bool {
 }
 
 // yieldHolders yields the holders of locks, and reports whether to continue. It reads those of the
-// shared locks in one pipeline. Each lock has its own script, so the server can serve others in between.
-func (ks Keyspace) yieldHolders(ctx context.Context, client goredis.UniversalClient, locks []driver.Entry, yield func(driver.Entry, error) bool) bool {
-	var shared []string
+// shared locks, and any waiters that ctx asks for, in one pipeline. Each lock has its own script, so
+// the server can serve others in between.
+func (ks Keyspace) yieldHolders(ctx context.Context, client goredis.UniversalClient, locks []listedLock, yield func(driver.Entry, error) bool) bool {
+	var names []string
 	var requests []*Request
 	for _, e := range locks {
-		if e.ID == "*" {
-			shared = append(shared, e.Name)
-			requests = append(requests, ks.inspectRequest(e.Name, false))
-		} else if !yield(e, nil) {
+		withWaiters := e.hasQueue && contract.WantsWaiters(ctx)
+		if e.ID == "*" || withWaiters {
+			names = append(names, e.Name)
+			requests = append(requests, ks.inspectRequest(e.Name, withWaiters))
+		} else if !yield(e.Entry, nil) {
 			return false
 		}
 	}
@@ -156,7 +178,7 @@ func (ks Keyspace) yieldHolders(ctx context.Context, client goredis.UniversalCli
 		Send(ctx, client, requests...)
 	}
 	for i, r := range requests {
-		holders, err := ks.inspectResult(shared[i], r)
+		holders, err := ks.inspectResult(names[i], r)
 		if err != nil {
 			yield(driver.Entry{}, err)
 			return false

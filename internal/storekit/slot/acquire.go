@@ -144,7 +144,10 @@ func (n *Numbered) scan(ctx context.Context, send sendFunc, s *claimState, c *dr
 			return a
 		}
 		if full.Left == 0 || a.Left > 0 && a.Left < full.Left {
-			full.Left, full.Holder = a.Left, cmp.Or(a.Holder, full.Holder)
+			full.Left = a.Left
+			if a.Holder != "" || full.Holder == "" {
+				full.Holder, full.HeldFor = a.Holder, a.HeldFor
+			}
 		}
 	}
 	s.misses = 0
