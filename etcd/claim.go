@@ -64,9 +64,10 @@ type claimState struct {
 	abandoned sync.Once // or each retry of a denied release would move the other locks again
 
 	phase     claimPhase
-	rev       int64 // the key's create revision, which is the fencing token; 0 in claimNew and claimJoining
-	attachRev int64 // the revision at which the key was attached to the lock's lease; 0 before that
-	slot      int   // the slot number, if the lock is a semaphore
+	rev       int64     // the key's create revision, which is the fencing token; 0 in claimNew and claimJoining
+	attachRev int64     // the revision at which the key was attached to the lock's lease; 0 before that
+	slot      int       // the slot number, if the lock is a semaphore
+	granted   time.Time // when the last request to attach the key was made
 
 	readLimit int64            // endKeys or allKeys
 	ahead     string           // the preceding key; for shared locks and slots see fits
@@ -157,25 +158,29 @@ func (cs *claimState) leases() []*lease {
 
 // record returns the content of the key while it holds the lock under the lease l.
 func (cs *claimState) record(l clientv3.LeaseID) record {
-	r := record{ttl: cs.ttl, others: cs.others, lease: l, id: cs.id, owner: cs.owner}
+	r := record{ttl: cs.ttl, others: cs.others, lease: l, id: cs.id, granted: cs.granted, owner: cs.owner}
 	if slot.Is(cs.others) {
 		r.mark = slot.Mark(cs.slot)
 	}
 	return r
 }
 
-// holds reports whether the claim's key kv is as the holder wrote it.
+// holds reports whether the claim's key kv is as the holder wrote it. The time of the grant may be
+// that of an earlier request, whose answer was lost.
 func (cs *claimState) holds(kv *mvccpb.KeyValue) bool {
-	return string(kv.Value) == cs.record(clientv3.LeaseID(kv.Lease)).String()
+	r := cs.record(clientv3.LeaseID(kv.Lease))
+	r.granted = parseRecord(kv).granted
+	return string(kv.Value) == r.String()
 }
 
 // put returns the operation that writes the claim's key under l. A waiting key's value names the
-// lock's lease all the same, and contains no slot number.
+// lock's lease all the same, and contains no slot number or time.
 func (cs *claimState) put(l *lease) clientv3.Op {
 	r := cs.record(l.id)
 	if l == cs.wait {
 		r.lease = cs.lock.id
 		r.mark = ""
+		r.granted = time.Time{}
 	}
 	return clientv3.OpPut(cs.key, r.String(), clientv3.WithLease(l.id))
 }

@@ -111,7 +111,8 @@ func TestDetach_OneServer(t *testing.T) {
 		must(t, c.Take(ctx))
 		detach(t, st, c, time.Hour)
 		kv := firstKey(t, admin, "sku:42")
-		want := strings.NewReplacer("<term>", fmt.Sprint(st.client.Term()), "<lease>", hex(clientv3.LeaseID(kv.Lease))).Replace(row[1])
+		want := strings.NewReplacer("<term>", fmt.Sprint(st.client.Term()), "<lease>", hex(clientv3.LeaseID(kv.Lease)),
+			"<ms>", fmt.Sprint(c.Data.(*claimState).granted.UnixMilli())).Replace(row[1])
 		if string(kv.Key) != row[0] || string(kv.Value) != want || kv.CreateRevision != c.Token {
 			t.Errorf("etcd has %v, docs/internals/format.md says %q, the token is %d", kv, row, c.Token)
 		}

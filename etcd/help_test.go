@@ -117,10 +117,14 @@ func TestFormatKeys(t *testing.T) {
 	must(t, err)
 	for i, kv := range res.Kvs {
 		value := strings.Split(string(kv.Value), " ")
-		if (value[1] == strconv.FormatInt(kv.Lease, 16)) != (i == 0) {
+		lease, granted, _ := strings.Cut(value[1], "@g")
+		if (lease == strconv.FormatInt(kv.Lease, 16)) != (i == 0) {
 			t.Errorf("%s is under the lease %x, its value is %s", kv.Key, kv.Lease, kv.Value)
 		}
 		value[1] = "<lease>"
+		if _, err := strconv.ParseInt(granted, 10, 64); err == nil {
+			value[1] += "@g<ms>"
+		}
 		if string(kv.Key) != rows[i][0] || strings.Join(value, " ") != rows[i][1] {
 			t.Errorf("etcd has %s = %s, docs/internals/format.md says %q", kv.Key, kv.Value, rows[i])
 		}
