@@ -12,6 +12,8 @@ type claimState struct {
 	last atomic.Pointer[view]
 	// confirmed is the Until of the claim's entry in a write that the storage has confirmed.
 	confirmed atomic.Int64
+	// granted is the Granted of the claim's entry, which a process that does not know the field drops.
+	granted atomic.Int64
 	// freeFailed says that a Free has failed, so that it is now repeated in the background.
 	freeFailed atomic.Bool
 

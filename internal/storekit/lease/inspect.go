@@ -9,15 +9,13 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
 // Inspect implements [driver.Inspector].
 func (s *Store) Inspect(ctx context.Context, name string) (all []driver.Entry, err error) {
 	err = s.withRecord(ctx, name, func(e *edit) {
-		all = e.holderEntries(name)
-		for i := range e.Waiters {
-			all = append(all, driver.Entry{Name: name, ID: e.Waiters[i].ID, Owner: e.Waiters[i].owner(), Waits: true})
-		}
+		all = append(e.holderEntries(name), e.waiterEntries(name)...)
 	})
 	return all, err
 }
@@ -49,8 +47,13 @@ func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 				yield(driver.Entry{}, fmt.Errorf("%q: %w", name, err))
 				return
 			}
-			for _, holder := range s.newEdit(&view{Record: record, now: snapshot.Now}, driver.Instant{}).holderEntries(name) {
-				if !yield(holder, nil) {
+			e := s.newEdit(&view{Record: record, now: snapshot.Now}, driver.Instant{})
+			entries := e.holderEntries(name)
+			if contract.WantsWaiters(ctx) {
+				entries = append(entries, e.waiterEntries(name)...)
+			}
+			for _, entry := range entries {
+				if !yield(entry, nil) {
 					return
 				}
 			}
@@ -85,7 +88,18 @@ func (e *edit) holderEntries(name string) []driver.Entry {
 	var all []driver.Entry
 	for i := range e.Holders {
 		h := &e.Holders[i]
-		all = append(all, driver.Entry{Name: name, ID: h.ID, Owner: h.owner(), Token: h.Token, Left: h.left(e.earliest), Lost: h.Revoked})
+		all = append(all, driver.Entry{
+			Name: name, ID: h.ID, Owner: h.owner(), Token: h.Token,
+			Left: h.left(e.earliest), HeldFor: h.heldFor(e.earliest), Lost: h.Revoked,
+		})
+	}
+	return all
+}
+
+func (e *edit) waiterEntries(name string) []driver.Entry {
+	var all []driver.Entry
+	for i := range e.Waiters {
+		all = append(all, driver.Entry{Name: name, ID: e.Waiters[i].ID, Owner: e.Waiters[i].owner(), Waits: true})
 	}
 	return all
 }

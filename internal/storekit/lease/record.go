@@ -9,6 +9,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/percent"
+	"github.com/interlock-go/lock/internal/storekit"
 )
 
 // format is the version of the JSON in a record: see docs/internals/format.md.
@@ -57,6 +58,7 @@ type Entry struct {
 	// take to claim the lock once its turn has come.
 	TTL int64 `json:"ttl"`
 
+	Granted  int64 `json:"granted,omitempty"` // when a holder got the lock, like Until; 0 if not known
 	Token    int64 `json:"token,omitempty"`
 	Slot     int   `json:"slot,omitempty"`
 	Revoked  bool  `json:"revoked,omitempty"`  // by Break
@@ -169,6 +171,14 @@ func (e *Entry) owner() string {
 // left returns the time until the entry ends. A coarse clock would make it exceed the TTL.
 func (e *Entry) left(now int64) time.Duration {
 	return time.Duration(min(e.Until-now, e.TTL)) * time.Millisecond
+}
+
+// heldFor returns how long a holder has had the lock, or 0 if that is not known.
+func (e *Entry) heldFor(now int64) time.Duration {
+	if e.Granted == 0 {
+		return 0
+	}
+	return storekit.HeldFor(time.Duration(now-e.Granted) * time.Millisecond)
 }
 
 func ceilMillis(d time.Duration) int64 { return (d + time.Millisecond - 1).Milliseconds() }

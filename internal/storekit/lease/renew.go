@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -27,6 +28,7 @@ func (e *edit) renew(c *driver.Claim) driver.Answer {
 		// A later renewal has done the work. Another write would only conflict with the next.
 		return driver.Answer{State: driver.Granted, Token: e.Holders[i].Token, Slot: e.Holders[i].Slot}
 	default:
+		e.Holders[i].Granted = cmp.Or(e.Holders[i].Granted, stateOf(c).granted.Load())
 		return e.extend(&e.Holders[i], c.TTL)
 	}
 }
