@@ -58,8 +58,11 @@ func (s *session) IsLabelMissing(c *driver.Claim) bool {
 	return c.Publish && held && !h.published
 }
 
-// withdrawLabel undoes publishLabel. s.mu is held.
+// withdrawLabel undoes publishLabel and stampOldLocks. s.mu is held.
 func (s *session) withdrawLabel(name string, h *claimState) {
+	if h.stamped {
+		s.changeStamp("RELEASE_LOCK(%s)", name, h)
+	}
 	if h.published {
 		s.labelLocks -= countBits(h.label)
 		s.changeLabel("RELEASE_LOCK(%s)", name, h.label)
@@ -78,9 +81,14 @@ func countBits(encoded []byte) (n int) {
 func (s *session) changeLabel(call, name string, encoded []byte) {
 	for bit := range 8 * len(encoded) {
 		if encoded[bit/8]&(0x80>>(bit%8)) != 0 {
-			s.labelChanges = append(s.labelChanges, fmt.Sprintf(call, "CONCAT('"+labelBit(name, bit)+"', CONNECTION_ID())"))
+			s.changeLabelLock(call, labelBit(name, bit))
 		}
 	}
+}
+
+// changeLabelLock adds a call for the lock whose name is head and the connection's id. s.mu is held.
+func (s *session) changeLabelLock(call, head string) {
+	s.labelChanges = append(s.labelChanges, fmt.Sprintf(call, "CONCAT('"+head+"', CONNECTION_ID())"))
 }
 
 // sendLabelChanges follows the statement that took or released the leaders' locks. The caller

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
 // claimPhase is the state of a claim on its session. These are all the transitions:
@@ -61,21 +62,25 @@ type claimState struct {
 
 	// The rest is under s.mu.
 
-	phase      claimPhase
-	op         lockOp        // what its statement does, while it is in flight
-	nextReader *claimState   // another reader on the session
-	uncounted  bool          // it relies on another reader's count, since a waiter took the lock once for both
-	inDoubt    bool          // a statement for its lock has failed, so the server's count may be too high
-	abandoned  bool          // its caller has given up: if a late answer grants the lock, it is unlocked at once
-	detached   bool          // the pool no longer counts it
-	checked    bool          // its release has already called checkBackend
-	published  bool          // its label was sent, and not refused for lack of room
-	label      []int64       // the numbers of its label that it may have locked
-	token      int64         // without the session's tokenOffset
-	standby    bool          // the token may not have reached the synchronous standby yet
-	holder     string        // the holder's owner, if the holder is on this session
-	holderTTL  time.Duration // how long the holder's session outlives it, if that is known
-	err        error         // why the last statement failed
+	phase         claimPhase
+	op            lockOp        // what its statement does, while it is in flight
+	nextReader    *claimState   // another reader on the session
+	uncounted     bool          // it relies on another reader's count, since a waiter took the lock once for both
+	inDoubt       bool          // a statement for its lock has failed, so the server's count may be too high
+	abandoned     bool          // its caller has given up: if a late answer grants the lock, it is unlocked at once
+	detached      bool          // the pool no longer counts it
+	checked       bool          // its release has already called checkBackend
+	published     bool          // its label was sent, and not refused for lack of room
+	label         []int64       // the numbers of its label that it may have locked
+	granted       time.Time     // when it reached claimHeld
+	needsStamp    bool          // it is a user's lock, and stampOldLocks has not tried it yet
+	stamp         int64         // the number of its stamp, if it may have locked that
+	token         int64         // without the session's tokenOffset
+	standby       bool          // the token may not have reached the synchronous standby yet
+	holder        string        // the holder's owner, if the holder is on this session
+	holderTTL     time.Duration // how long the holder's session outlives it, if that is known
+	holderGranted time.Time     // when the holder got the lock, if that is known
+	err           error         // why the last statement failed
 }
 
 // hasLock reports whether the lock was granted, and is not known to be released. s.mu is held.
@@ -96,6 +101,7 @@ func (cs *claimState) setPhase(to claimPhase) {
 		s.blocked = slices.DeleteFunc(s.blocked, func(other *claimState) bool { return other == cs })
 	case to == claimHeld && !cs.place:
 		s.holders++
+		cs.granted = time.Now()
 	case from == claimHeld && !cs.place:
 		s.holders--
 	}
@@ -131,6 +137,7 @@ func (cs *claimState) unlink() {
 	*at = cs.nextReader
 	cs.nextReader = nil
 	cs.label = nil
+	cs.stamp = 0
 	if first == nil {
 		delete(s.locks, cs.key)
 		s.quota = min(s.quota+1, s.maxQuota)
@@ -147,7 +154,10 @@ func newClaimState(s *session, c *driver.Claim) *claimState {
 	if c.Queue || shared { // readers that ignore the queue could keep a waiting writer out for ever
 		queue = queueKey(key)
 	}
-	return &claimState{s: s, key: key, queueKey: queue, shared: shared, owner: c.Owner, fenced: c.Fenced, lost: c.Lost}
+	return &claimState{
+		s: s, key: key, queueKey: queue, shared: shared, owner: c.Owner, fenced: c.Fenced, lost: c.Lost,
+		needsStamp: !slot.IsInternal(c.Name),
+	}
 }
 
 // retainOrDetach reports whether the claim must stay on its session: it holds the lock, it repeats
@@ -215,7 +225,7 @@ func (cs *claimState) answer(c *driver.Claim, err error) {
 	case err != nil:
 		c.Answer = driver.Answer{State: driver.Gone, Err: err}
 	default:
-		c.Answer = driver.Answer{State: driver.Held, Holder: cs.holder, Left: cs.holderTTL}
+		c.Answer = driver.Answer{State: driver.Held, Holder: cs.holder, HeldFor: heldAtSend(c, cs.holderGranted), Left: cs.holderTTL}
 	}
 	s.mu.Unlock()
 	if c.State == driver.Gone || c.State == driver.Held {

@@ -18,16 +18,20 @@ import (
 var (
 	// lockLabel locks the numbers $2 of as many whole labels as fit into the lock table, and returns how
 	// many numbers it has locked. $3 lists the position in $2 at which each label ends.
-	//
-	// It names pg_advisory_unlock_shared without calling it, so that it fails and locks nothing if that
-	// function is revoked. Otherwise unlockLabel would fail during a release, which ends the session.
-	lockLabel = &statement{"il_label", "SELECT (SELECT count(CASE WHEN n IS NULL THEN pg_advisory_unlock_shared" + labelPair +
-		" ELSE pg_try_advisory_lock_shared" + labelPair + " END) FROM unnest(($2::bigint[])[1:" +
-		"(SELECT max(e) FROM unnest($3::int[]) AS e WHERE e <= " + labelRoom + ")]) AS n)" + sessionGuard}
+	lockLabel = &statement{"il_label", lockLabelSQL("(SELECT max(e) FROM unnest($3::int[]) AS e WHERE e <= " + labelRoom + ")")}
 
 	// unlockLabel unlocks the numbers $1. It returns no rows.
 	unlockLabel = &statement{"il_unlabel", "SELECT 1 FROM unnest($1::bigint[]) AS n WHERE pg_advisory_unlock_shared" + labelPair + " IS NULL"}
 )
+
+// lockLabelSQL returns a statement that locks the first count numbers of $2, and returns how many it has locked.
+//
+// It names pg_advisory_unlock_shared without calling it, so that it fails and locks nothing if that
+// function is revoked. Otherwise unlockLabel would fail during a release, which ends the session.
+func lockLabelSQL(count string) string {
+	return "SELECT (SELECT count(CASE WHEN n IS NULL THEN pg_advisory_unlock_shared" + labelPair +
+		" ELSE pg_try_advisory_lock_shared" + labelPair + " END) FROM unnest(($2::bigint[])[1:" + count + "]) AS n)" + sessionGuard
+}
 
 const (
 	labelPair = "((n >> 32)::int, (n << 32 >> 32)::int)"
@@ -72,6 +76,7 @@ func decodeLabel(key int64, numbers []int64, e *driver.Entry) {
 		}
 	}
 	label.Decode(strconv.FormatInt(key, 10), b[:], e)
+	e.HeldFor = stampedHeldFor(key, numbers)
 }
 
 // publishLabels shows the labels of the granted claims that ask for one. A failure does not affect
@@ -161,12 +166,15 @@ func (cs *claimState) IsLabelMissing(c *driver.Claim) bool {
 	return c.Publish && cs.phase == claimHeld && cs.label == nil
 }
 
-// writeUnlockLabels writes the statement that removes the labels of states. It must follow their unlock
-// statements, so that Inspect never sees a resigning leader without its label. s.mu is held.
+// writeUnlockLabels writes the statement that removes the labels and stamps of states. It must follow their
+// unlock statements, so that Inspect never sees a resigning leader without its label. s.mu is held.
 func (s *session) writeUnlockLabels(states []*claimState) {
 	var numbers []int64
 	for _, cs := range states {
 		numbers = append(numbers, cs.label...)
+		if cs.stamp != 0 {
+			numbers = append(numbers, cs.stamp)
+		}
 	}
 	if len(numbers) > 0 {
 		s.write(unlockLabel, array(numbers...))

@@ -157,8 +157,8 @@ func (s *session) measureBatch(claims []*driver.Claim) (size int) {
 	return size
 }
 
-// size returns the parameter bytes of the claim's key, queue key and label. s.mu is held.
-func (cs *claimState) size() int { return (2 + len(cs.label)) * numberSize }
+// size returns the parameter bytes of the claim's key, queue key, stamp and label. s.mu is held.
+func (cs *claimState) size() int { return (3 + len(cs.label)) * numberSize }
 
 // awaitClaims waits until all claims are held or gone, or until a blocked claim can proceed.
 func (s *session) awaitClaims(ctx context.Context, claims []*driver.Claim) (unblocked bool, err error) {
@@ -337,6 +337,7 @@ func (cs *claimState) applyRow(row string, table lockTable, fullErr error) {
 	case row == "f": // the try was refused
 		cs.err = fullErr
 		cs.holderTTL = table.locks[cs.key].ttl
+		cs.holderGranted = table.locks[cs.key].granted()
 		cs.settle()
 	default:
 		var err error

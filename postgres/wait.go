@@ -40,6 +40,7 @@ type waiter struct {
 	request
 	st      *store
 	left    atomic.Int64  // the holder's TTL, for HeldError
+	granted atomic.Value  // the time.Time at which the holder got the lock, likewise
 	vacated chan struct{} // signals that the last claim has left
 	done    chan struct{} // closed when the claims have the lock, or should try to take it
 
@@ -78,6 +79,7 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 	c.Data = e
 	c.State = driver.Queued
 	c.Left = time.Duration(e.w.left.Load())
+	c.HeldFor = e.w.heldFor(c)
 	before := c.Answer
 	e.resolve(c)
 	if cs, granted := c.Data.(*claimState); granted {
@@ -119,6 +121,7 @@ func (e *waitEntry) resolve(c *driver.Claim) bool {
 		c.Data = nil
 	case c.Op == driver.Take:
 		c.Answer = driver.Answer{State: driver.Queued, Left: time.Duration(w.left.Load()), Holder: w.st.pool.holderOf(w.key).owner}
+		c.HeldFor = w.heldFor(c)
 	default:
 		c.Answer = driver.Answer{State: driver.Gone}
 		w.entries = slices.DeleteFunc(w.entries, func(other *waitEntry) bool { return other == e })
@@ -143,6 +146,12 @@ func (w *waiter) recordLeft(state lockState) {
 	if state.held {
 		w.left.Store(int64(state.ttl))
 	}
+	w.granted.Store(state.granted())
+}
+
+func (w *waiter) heldFor(c *driver.Claim) time.Duration {
+	granted, _ := w.granted.Load().(time.Time)
+	return heldAtSend(c, granted)
 }
 
 func (w *waiter) run() {
@@ -173,6 +182,7 @@ func (w *waiter) awaitLocalHolder(seen *holderHistory) bool {
 		defer cancel()
 		for ; holder.released != nil && ctx.Err() == nil && !w.isOver(); holder = w.st.pool.holderOf(w.key) {
 			w.left.Store(int64(holder.ttl))
+			w.granted.Store(holder.granted)
 			select {
 			case <-holder.released:
 			case <-w.vacated:

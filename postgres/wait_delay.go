@@ -25,6 +25,15 @@ type lockState struct {
 	awaited         bool          // a session blocks for the lock itself
 	livenessKeys    []int64       // of the holders that are Lockers
 	ttl             time.Duration // the longest TTL of those holders
+	heldFor         time.Duration // of the oldest holder that shows a stamp
+}
+
+// granted returns when the lock was granted, or the zero time if that is not known. state is new.
+func (state lockState) granted() time.Time {
+	if state.heldFor == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(-state.heldFor)
 }
 
 // lookUp reads the state of locks. For this the server scans its whole lock table.
@@ -42,7 +51,13 @@ func parseLockTable(rows []string) lockTable {
 	for _, row := range rows {
 		database, row, _ := strings.Cut(row, "|")
 		pairs, row, _ := strings.Cut(row, "|")
-		locks, application, _ := strings.Cut(row, "|")
+		locks, row, _ := strings.Cut(row, "|")
+		stampList, application, _ := strings.Cut(row, "|")
+		var stamps []int64
+		for text := range strings.FieldsSeq(stampList) {
+			n, _ := strconv.ParseInt(text, 10, 64)
+			stamps = append(stamps, n)
+		}
 		var livenessKeys []int64
 		for pair := range strings.FieldsSeq(pairs) {
 			if livenessKey, err := strconv.ParseInt(pair, 10, 64); err == nil && isLivenessKey(database, livenessKey) {
@@ -60,6 +75,7 @@ func parseLockTable(rows []string) lockTable {
 				state.exclusive = state.exclusive || mode == 'E'
 				state.livenessKeys = append(state.livenessKeys, livenessKeys...)
 				state.ttl = max(state.ttl, ttlOfApplication(application))
+				state.heldFor = max(state.heldFor, stampedHeldFor(key, stamps))
 			}
 			t.locks[key] = state
 		}
