@@ -20,6 +20,11 @@ var inspectChecks = []Check{
 		run:  inspects,
 	},
 	{
+		Name: "inspect-held-for", needs: []string{needInspect},
+		Rule: "Entry.HeldFor and HeldError.HeldFor count from the holder's grant, without its wait, or are 0.",
+		run:  inspectsHeldFor,
+	},
+	{
 		Name: "inspect-waiters", needs: []string{needInspect, needWaiters},
 		Rule: "Inspect returns the waiters after the holder, in the order in which they came.",
 		run:  inspectsWaiters,
@@ -104,6 +109,45 @@ func inspects(ctx context.Context, t *T) error {
 		return fmt.Errorf("a lock that was released has the entries %+v", all)
 	}
 	return nil
+}
+
+func inspectsHeldFor(_ context.Context, t *T) error {
+	const wait = 3 * time.Second
+	a, b, c, name := t.open(), t.open(), t.open(), t.name()
+	asked := time.Now()
+	h := a.take(name)
+	granted := time.Now()
+	var next handle
+	waiting := t.start(func() error {
+		next = b.takeWithin(wait+opBound, name)
+		return nil
+	})
+	t.pause(wait)
+	c.wantHeldFor(name, "a holder that has not waited", asked, granted)
+	asked = time.Now()
+	a.free(h)
+	t.must(t.await("the waiter to get the lock", opBound, waiting))
+	c.wantHeldFor(name, "a holder that has waited", asked, time.Now())
+	b.free(next)
+	return nil
+}
+
+// wantHeldFor checks what Inspect and a refusal say of a holder that got the lock between from and to.
+func (c *client) wantHeldFor(name, who string, from, to time.Time) {
+	const tolerance = 1500 * time.Millisecond // some clocks count whole seconds
+	least := time.Since(to) - tolerance
+	check := func(field string, got time.Duration) {
+		if most := time.Since(from) + tolerance; got != 0 && (got < max(least, 0) || got > most) {
+			c.t.fail("%s of %s is %v, want 0 or %v to %v", field, who, got, max(least, 0), most)
+		}
+	}
+	if all := c.inspect(name); len(all) > 0 {
+		check("Entry.HeldFor", all[0].HeldFor)
+	}
+	_, err := c.try(name)
+	if held, ok := errors.AsType[*lock.HeldError](err); ok {
+		check("HeldError.HeldFor", held.HeldFor)
+	}
 }
 
 func inspectsWaiters(_ context.Context, t *T) error {

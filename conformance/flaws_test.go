@@ -49,6 +49,8 @@ func (s *flawedInspector) Inspect(ctx context.Context, name string) ([]driver.En
 		slices.Reverse(all[1:])
 	case s.flaw == "tells of one holder" && len(all) > 1 && !all[1].Waits:
 		all = slices.Delete(all, 1, 2)
+	case s.flaw == "counts the wait as held" && len(all) > 0:
+		all[0].HeldFor = time.Since(ulid.Time(all[0].ID))
 	case s.flaw == "has no idea since when" && len(all) > 0:
 		all[0].ID = "a holder"
 	}

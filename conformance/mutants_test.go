@@ -154,6 +154,7 @@ var mutants = []mutant{
 	{"does not tell the time left", broken, map[string]string{"held-says-who": "0s left"}},
 	{"forgets a grant to a waiter who leaves", brokenMemory, map[string]string{"cancel-races-grant": "could not be acquired"}},
 	{"has no idea since when", brokenMemory, map[string]string{"inspect": "began to ask"}},
+	{"counts the wait as held", brokenMemory, map[string]string{"inspect-held-for": "a holder that has waited"}},
 	{"lists the last waiter first", brokenMemory, map[string]string{"inspect-waiters": "then the waiters"}},
 	{"tells of one holder", brokenMemory, map[string]string{"inspect-holders": "listed behind two holders"}},
 	{"looks by trying", brokenMemory, map[string]string{"inspect-disturbs-nobody": "try .* of a free lock.*held by"}},

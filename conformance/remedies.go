@@ -88,6 +88,10 @@ var remedies = []struct{ checks, advice string }{
 		"Store Claim.Owner with the lock, and return it in Answer.Holder. If the store cannot, name Owner in Subject.Without.",
 	},
 	{
+		"inspect-held-for",
+		"Store the time of the grant, not that of the request or of a renewal. If the store cannot, leave HeldFor 0.",
+	},
+	{
 		"inspect-waiters",
 		"If the store keeps no queue, name Waiters in Subject.Without.",
 	},
