@@ -28,6 +28,10 @@ terminates its COMMAND. Break waits until the holder releases the lock or it exp
 It also frees a lock that only --min-hold keeps. A dead holder's lock expires just as
 soon without break.
 
+Breaking a stuck leader crashes its process: leader.Run and leader.Spread panic if the work
+has not returned 5 s after the loss, unless leader.StopWithin or leader.MayOverlap say otherwise.
+Any other Go program that ignores its ctx keeps running beside the next holder.
+
 A lock of "interlock acquire" is freed at once, and its ticket becomes stale. If a process
 works under the ticket, break frees the lock when that process has stopped, or when its
 TTL is over. If you interrupt that wait, repeat break.
@@ -45,6 +49,9 @@ Exit codes:
      64  invalid arguments, file or URL, or unsupported by the store
      69  store unavailable, or access denied
      75  the holder is not --owner, has changed, or has not released the lock yet`
+
+// leaderWarning is for any holder but a ticket: most stores do not show which one is a leader.
+const leaderWarning = "If the holder is a leader whose work does not stop, its process will panic."
 
 // breakOutageTimeout is how long the store may be unavailable while break waits for a release.
 const breakOutageTimeout = 30 * time.Second
@@ -138,6 +145,9 @@ func (o *breakOptions) confirm(ctx context.Context, cmd *cobra.Command, l lock.L
 		return nil, 0, err
 	}
 	holders := holdersIn(all)
+	if o.owner == "" && !o.json && !holders[0].Detachable {
+		fmt.Fprintln(out, leaderWarning)
+	}
 	if o.asks() {
 		fmt.Fprintf(out, "Revoke the lock held by %s? [y/N] ", ownersOf(holders))
 		if said, err := answer(ctx); err != nil || !said {

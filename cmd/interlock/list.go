@@ -4,17 +4,24 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/contract"
 )
 
-const listLong = `List shows the held locks whose names start with PREFIX, oldest first. It is read-only,
-and scans the store in small batches. "interlock status --help" explains the columns.
-If the scan fails midway, list shows the locks that it has found, and then the error.
+const listLong = `List shows the held locks whose names start with PREFIX, the longest held first.
+Holders for which the store does not know that time come last. List is read-only, and scans
+the store in small batches. If the scan fails midway, list shows the locks that it has found,
+and then the error.
+
+WAITERS counts the places in the store's queue, each of which may stand for many callers of
+a process. file:// shows none. "interlock status --help" explains the other columns.
 
 Exit codes:
 
@@ -27,7 +34,7 @@ func newList(code *int) *cobra.Command {
 	var most int
 	cmd := &cobra.Command{
 		Use:     "list [flags] [PREFIX]",
-		Short:   "List held locks, oldest first",
+		Short:   "List held locks, the longest held first",
 		Long:    listLong,
 		Example: "  interlock list\n  interlock list -n 10 cron:",
 		Args:    checkPrefix,
@@ -38,8 +45,11 @@ func newList(code *int) *cobra.Command {
 			*code = o.with(cmd, func(ctx context.Context, l lock.Locker) (int, error) {
 				var all []lock.Entry
 				var incomplete error
-				for e, err := range lock.List(ctx, l, append(args, "")[0]) {
+				waiters := make(map[string]int)
+				for e, err := range lock.List(contract.WithWaiters(ctx), l, append(args, "")[0]) {
 					switch {
+					case err == nil && e.Waits:
+						waiters[e.Name]++
 					case err == nil:
 						all = append(all, e)
 					case len(all) == 0 || ctx.Err() != nil:
@@ -48,9 +58,7 @@ func newList(code *int) *cobra.Command {
 						incomplete = fmt.Errorf("further locks may be held: %w", err)
 					}
 				}
-				slices.SortFunc(all, func(a, b lock.Entry) int {
-					return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
-				})
+				slices.SortFunc(all, longestHeldFirst)
 				if len(all) == 0 && len(args) > 0 && isStoreURL(args[0]) && !cmd.Flags().Changed("url") {
 					report.Text().Warn("prefix", "the argument was read as a prefix of names; to list another store, pass it in --url")
 				}
@@ -65,10 +73,14 @@ func newList(code *int) *cobra.Command {
 				if most > 0 && len(all) > most {
 					rest, all = len(all)-most, all[:most]
 				}
-				err := o.show(cmd.OutOrStdout(), all)
+				if l.Guarantees().Backend == "file" { // only the kernel knows its waiters
+					waiters = nil
+				}
+				err := o.showList(cmd.OutOrStdout(), all, waiters)
 				if rest > 0 && !o.json {
 					fmt.Fprintf(cmd.OutOrStdout(), "and %d more\n", rest)
 				}
+				o.explainTable(all, len(waiters) > 0)
 				return 0, cmp.Or(incomplete, err)
 			})
 			return nil
@@ -77,6 +89,34 @@ func newList(code *int) *cobra.Command {
 	o.flags(cmd)
 	cmd.Flags().IntVarP(&most, "number", "n", 0, "maximum number of locks to show (default all)")
 	return cmd
+}
+
+// longestHeldFirst puts holders without HeldFor last, since Since may be mostly a wait.
+func longestHeldFirst(a, b lock.Entry) int {
+	return cmp.Or(cmp.Compare(b.HeldFor, a.HeldFor), a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name))
+}
+
+// showList is show with the number of waiters of each name. waiters is nil if they are not known.
+func (o *inspectFlags) showList(w io.Writer, holders []lock.Entry, waiters map[string]int) error {
+	if o.json {
+		lines := linesOf(holders)
+		for i, e := range holders {
+			if waiters != nil {
+				lines[i].Waiters = new(waiters[e.Name])
+			}
+		}
+		return writeLines(w, lines)
+	}
+	rows := rowsOf(holders)
+	rows[0] = append(rows[0], "WAITERS")
+	for i, e := range holders {
+		count := "?"
+		if waiters != nil {
+			count = strconv.Itoa(waiters[e.Name])
+		}
+		rows[1+i] = append(rows[1+i], count)
+	}
+	return writeTable(w, rows)
 }
 
 // checkPrefix is checkNames for a PREFIX, which may be empty.

@@ -107,10 +107,12 @@ func change(last, now []lock.Entry, first bool) string {
 	return ""
 }
 
-// heldBy returns who has a lock, and when that owner first asked for it.
+// heldBy returns who has a lock, and for how long, or else when that owner first asked for it.
 func heldBy(e lock.Entry) string {
 	text := "held by " + ownersOf([]lock.Entry{e})
-	if !e.Since.IsZero() {
+	if e.HeldFor > 0 {
+		text += " for " + format.Duration(e.HeldFor)
+	} else if !e.Since.IsZero() {
 		text += ", requested " + format.Duration(time.Since(e.Since)) + " ago"
 	}
 	return text
