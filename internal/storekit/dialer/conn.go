@@ -116,6 +116,18 @@ func unwrap(c net.Conn) *conn {
 // Made reports whether a Dialer made c.
 func Made(c net.Conn) bool { return unwrap(c) != nil }
 
+// HeardAt returns when the server last sent something on c, or when c was opened if it has not.
+func HeardAt(c net.Conn) time.Time {
+	own := unwrap(c)
+	switch {
+	case own == nil:
+		return time.Time{}
+	case own.heard.Load() == 0:
+		return own.opened
+	}
+	return own.heardAt()
+}
+
 // Moved reports whether the name that c was dialed by has left the address of c.
 func Moved(c net.Conn) bool { return check(c, (*conn).moved) }
 

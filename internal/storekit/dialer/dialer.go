@@ -145,10 +145,10 @@ func (d *Dialer) dialOne(ctx context.Context, network, addr string, c *conn) (ne
 		defer cancel()
 	}
 	c.dialed = time.Now()
-	d.track(ctx, c)
+	d.assign(ctx, c)
 	raw, err := await.Call(ctx, func() (net.Conn, error) { return d.config.Dial(ctx, network, addr) }, closeConn)
 	if err == nil {
-		d.track(ctx, c) // the dial of another address may have begun meanwhile
+		d.assign(ctx, c) // the dial of another address may have begun meanwhile
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -78,9 +78,23 @@ func (d *Dialer) ForAttempt(ctx context.Context) DialFunc {
 	}
 }
 
+// Track returns a ctx for one attempt to connect through d, and a function that says when the server
+// last sent something on the attempt's latest connection, or zero.
+func (d *Dialer) Track(ctx context.Context) (_ context.Context, heardAt func() time.Time) {
+	a := new(attempt)
+	return context.WithValue(ctx, attemptKey{}, a), func() time.Time {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if a.conn == nil {
+			return time.Time{}
+		}
+		return a.conn.heardAt()
+	}
+}
+
 type attemptKey struct{}
 
-// attempt is one call of Hedge's connect. Dialer.mu guards it.
+// attempt is one attempt to connect: see Hedge and Track. Dialer.mu guards it.
 type attempt struct {
 	conn *conn // the last that it has dialed, or nil
 }
@@ -101,8 +115,8 @@ func (g greeting) hedgeDelay() time.Duration {
 	return max(minHedgeDelay, 2*g.fastest)
 }
 
-// track makes c the connection of the attempt in ctx, if there is one.
-func (d *Dialer) track(ctx context.Context, c *conn) {
+// assign makes c the connection of the attempt in ctx, if there is one.
+func (d *Dialer) assign(ctx context.Context, c *conn) {
 	if a, ok := ctx.Value(attemptKey{}).(*attempt); ok {
 		d.mu.Lock()
 		defer d.mu.Unlock()

@@ -20,6 +20,8 @@ const (
 	// after one has broken, all are: the same fault may have hit them.
 	pingAfter   = time.Second
 	pingTimeout = time.Second
+	// maxPingTimeout is how far pingTimeout grows for a server that has answered the last ping late.
+	maxPingTimeout = 3 * time.Second
 
 	// connectWait limits how long a statement waits for a new connection before it accepts an
 	// outdated one.
@@ -41,6 +43,9 @@ type pool struct {
 
 	slots chan struct{}             // has an element for each connection, from Connect to Release
 	broke atomic.Pointer[time.Time] // when a statement last left its connection broken
+
+	logins   logins
+	lastPing atomic.Int64 // how long the last answer to a ping, or to the check of a new connection, took
 
 	own      *connpool.Pool[*member] // nil if borrower is not
 	borrower *borrower
@@ -95,7 +100,7 @@ func (p *pool) newMember(ctx context.Context) (*member, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	conn, err := p.Connect(ctx)
+	conn, err := p.logins.connect(ctx, &p.Source)
 	if err != nil {
 		<-p.slots
 		return nil, err
@@ -116,11 +121,13 @@ func (p *pool) connectOwn(ctx context.Context, _ bool) (*member, error) {
 	if check := p.check.Load(); check != nil {
 		ctx, cancel := context.WithTimeout(ctx, dialer.CallbackTimeout)
 		defer cancel()
+		began := time.Now()
 		if err := (*check)(ctx, m.Conn); err != nil {
 			dialer.Avoid(m.Socket())
 			p.release(m, true)
 			return nil, err
 		}
+		p.lastPing.Store(int64(time.Since(began)))
 	}
 	m.Conn, m.used = graceConn{m.Conn, p, m}, time.Now()
 	return m, nil
@@ -145,15 +152,19 @@ func (p *pool) get(ctx context.Context) (*member, error) {
 	return nil, ctx.Err()
 }
 
-// ping reports whether a connection answers within pingTimeout. If not, it disposes of it.
+// ping reports whether a connection answers in time. If not, it disposes of it.
 func (p *pool) ping(m *member) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
+	timeout := min(max(pingTimeout, 2*time.Duration(p.lastPing.Load())), maxPingTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	answered := make(chan bool)
 	go func() {
+		began := time.Now()
 		ok := m.Ping(ctx) == nil
 		m.used = time.Now()
-		if !ok {
+		if ok {
+			p.lastPing.Store(int64(m.used.Sub(began)))
+		} else {
 			p.drop(m)
 		}
 		select {

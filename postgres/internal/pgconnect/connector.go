@@ -14,7 +14,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
-// addressTimeout limits a Connector's login at one address if connect_timeout is not set.
+// addressTimeout limits a Connector's login at one of several addresses, and the silence of the only
+// one, if connect_timeout is not set.
 const addressTimeout = 5 * time.Second
 
 // ErrSkipped is the error for an address that is left out on purpose.
@@ -139,10 +140,17 @@ func (c *Connector) ConnectInOrder(ctx context.Context, o Options) (*pgconn.PgCo
 	servers, answers := c.resolve(ctx, config)
 	addresses := answers.countAddresses(servers)
 	config.LookupFunc = answers.lookup
-	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, addressTimeout)
-	if end, ok := ctx.Deadline(); ok { // a silent server must leave time for the next
+	switch end, hasDeadline := ctx.Deadline(); {
+	case hasDeadline && addresses > 1: // a silent server must leave time for the next
 		perAddress := time.Until(end) / time.Duration(addresses)
-		config.ConnectTimeout = max(min(config.ConnectTimeout, perAddress), time.Millisecond)
+		config.ConnectTimeout = max(min(cmp.Or(config.ConnectTimeout, addressTimeout), perAddress), time.Millisecond)
+	case config.ConnectTimeout != 0:
+	case addresses > 1 && o.OnlyAddr == "":
+		config.ConnectTimeout = addressTimeout
+	default:
+		var cancel context.CancelFunc
+		ctx, cancel = untilSilent(ctx, config)
+		defer cancel()
 	}
 
 	l := &login{Options: o, dial: config.DialFunc, suitable: config.ValidateConnect}
