@@ -102,6 +102,11 @@ func (c *Client) awaitAnswer(ctx context.Context, server Endpoint, timeout time.
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	_, _ = conn.Write([]byte("srvr")) // if it fails, so does the read
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		if tcp, ok := wrapper.NetConn().(*net.TCPConn); ok {
+			_ = tcp.CloseWrite() // a server that does not know the request then hangs up
+		}
+	}
 	if _, err := conn.Read(make([]byte, 1024)); errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("handshake timed out after %v: %w", timeout, os.ErrDeadlineExceeded)
 	}

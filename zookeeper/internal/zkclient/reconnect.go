@@ -45,7 +45,7 @@ func (s *Session) reconnectLoop() {
 		var err error
 		if next == nil {
 			next, err = s.connect(server, timeout, timedOut)
-			timedOut = errors.Is(err, os.ErrDeadlineExceeded)
+			timedOut = errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, errExpiredAtOnce)
 		}
 		if s.ctx.Err() != nil { // which ends the connection too
 			return
