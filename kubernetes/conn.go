@@ -38,7 +38,15 @@ type conn struct {
 	fixedToken bool   // the credentials are a token that is never read again
 	mayHang    bool   // transport may ignore a context: it is the user's, or runs a credential plugin
 	disconnect func() // closes the connections, if they are its own
+	closeDead  func() // nil unless they are
 	close      func()
+}
+
+// CheckConns implements [lease.ConnChecker].
+func (c *conn) CheckConns() {
+	if c.closeDead != nil {
+		c.closeDead()
+	}
 }
 
 // connFromConfig makes connections of its own.
@@ -50,9 +58,8 @@ func connFromConfig(config *rest.Config, namespace string) (*conn, error) {
 		config.Proxy = utilnet.NewProxierWithNoProxyCIDR(http.ProxyFromEnvironment)
 	}
 	var d *dialer.Dialer
-	d = dialer.New(dialer.Config{Timeout: 30 * time.Second, Probe: func(ctx context.Context, _ string) error {
-		return probeServer(ctx, d, config, namespace)
-	}})
+	probe := func(ctx context.Context, _ string) error { return probeServer(ctx, d, config, namespace) }
+	d = dialer.New(dialer.Config{Timeout: 30 * time.Second, Probe: probe})
 	open := connrotation.NewDialer(d.Dial)
 	c, err := newConn(config, open.DialContext)
 	if err != nil {
@@ -60,6 +67,7 @@ func connFromConfig(config *rest.Config, namespace string) (*conn, error) {
 		return nil, err
 	}
 	c.monitor, c.disconnect = httpconn.ForDialer(connectionStatus, d), open.CloseAll
+	c.closeDead = func() { d.CloseDead(probe) }
 	c.close = func() {
 		c.monitor.Close()
 		d.Close()

@@ -22,6 +22,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
@@ -30,6 +31,10 @@ const (
 	// late by connectTimeout, so that covers the stalls which locks survive. Their sum is below the TTL.
 	connectTimeout    = lock.DefaultTTL / 2
 	heartbeatInterval = 5 * time.Second
+
+	// The driver closes connections that are unused for maxIdleTime. keepOneConn exempts one.
+	maxIdleTime  = 15 * time.Second
+	keepInterval = 10 * time.Second
 
 	pingTimeout  = 2 * time.Second
 	closeTimeout = 250 * time.Millisecond
@@ -40,6 +45,8 @@ type conn struct {
 	client *mongo.Client
 	direct bool // it does not follow an election
 	dialer *dialer.Dialer
+	probe  func(ctx context.Context, name string) error
+	stop   context.CancelFunc // ends keepOneConn
 
 	unreachable context.Context // ends, with the cause, if the first check of every server has failed
 	pinging     atomic.Bool
@@ -57,10 +64,14 @@ func connect(o *options.ClientOptions) (c *conn, err error) {
 	c = &conn{direct: o.Direct != nil && *o.Direct}
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, new(connectTimeout))
 	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, new(heartbeatInterval))
+	o.MaxConnIdleTime = cmp.Or(o.MaxConnIdleTime, new(maxIdleTime))
 	if err := avoidSHA1Login(o.Auth); err != nil {
 		return nil, err
 	}
-	c.dialer = dialer.New(dialer.Config{Probe: func(ctx context.Context, name string) error { return probeServer(ctx, o, name) }})
+	c.probe = func(ctx context.Context, name string) error {
+		return probeServer(ctx, o, c.dialer.ForAttempt(ctx), name)
+	}
+	c.dialer = dialer.New(dialer.Config{Probe: c.probe})
 	if c.client, err = newClient(o.SetDialer(dialFunc(c.dialer.Dial)).SetServerMonitor(c.monitor(o))); err != nil {
 		c.dialer.Close()
 		if _, lookup := errors.AsType[*net.DNSError](err); lookup { // the driver reads the SRV records again
@@ -68,7 +79,26 @@ func connect(o *options.ClientOptions) (c *conn, err error) {
 		}
 		return nil, fmt.Errorf("%w: %w", lock.ErrInvalid, err)
 	}
+	var life context.Context
+	life, c.stop = context.WithCancel(context.Background())
+	go c.keepOneConn(life)
 	return c, nil
+}
+
+// keepOneConn keeps the connection that was used last in use. It outlasts trouble with new ones.
+func (c *conn) keepOneConn(life context.Context) {
+	for backoff.Sleep(life, keepInterval) {
+		ctx, cancel := context.WithTimeout(life, commandGrace)
+		_ = c.client.Ping(ctx, readpref.Primary()) // the next command reports any fault
+		cancel()
+	}
+}
+
+// CheckConns implements [lease.ConnChecker].
+func (c *conn) CheckConns() {
+	if c.dialer != nil {
+		c.dialer.CloseDead(c.probe)
+	}
 }
 
 // avoidSHA1Login keeps the driver from SCRAM-SHA-1 in strict FIPS mode, where it would panic on a
@@ -95,9 +125,9 @@ func newClient(o *options.ClientOptions) (client *mongo.Client, err error) {
 }
 
 // probeServer logs in to one server on a new connection.
-func probeServer(ctx context.Context, o *options.ClientOptions, name string) error {
+func probeServer(ctx context.Context, o *options.ClientOptions, dial dialFunc, name string) error {
 	one := options.Client().SetHosts([]string{name}).SetServerMonitoringMode(options.ServerMonitoringModePoll)
-	one.Dialer, one.Auth, one.TLSConfig, one.LoadBalanced = o.Dialer, o.Auth, o.TLSConfig, o.LoadBalanced
+	one.Dialer, one.Auth, one.TLSConfig, one.LoadBalanced = dial, o.Auth, o.TLSConfig, o.LoadBalanced
 	one.DisableOCSPEndpointCheck, one.DisableCertificateRevocationCheck = o.DisableOCSPEndpointCheck, o.DisableCertificateRevocationCheck
 	client, err := newClient(one.SetDirect(o.LoadBalanced == nil || !*o.LoadBalanced))
 	if err != nil {
@@ -126,7 +156,7 @@ func (c *conn) monitor(o *options.ClientOptions) *event.ServerMonitor {
 			err = io.EOF
 		}
 		if err = fmt.Errorf("%s: %w", addr, err); errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-			err = fmt.Errorf("%w (check that tls in the URL fits the server)", err)
+			err = fmt.Errorf("%w (check that tls in the URL fits the server, and that it is below maxIncomingConnections)", err)
 		}
 		failures = append(failures, err)
 		if failed[addr] = true; len(failed) == len(o.Hosts) {
@@ -172,12 +202,14 @@ func (c *conn) checkSilence() {
 		defer cancel()
 		if mongo.IsTimeout(c.client.Ping(ctx, readpref.Primary())) {
 			c.dialer.Replace("")
+			c.CheckConns() // the new connection of Replace may be dead too
 		}
 	}()
 }
 
 func (c *conn) Close() error {
 	if c.dialer != nil {
+		c.stop()
 		c.dialer.Close()
 		disconnect(c.client)
 	}

@@ -23,6 +23,9 @@ const (
 	connectTimeout = 3 * time.Second
 
 	maxIdle = maxRequests // for a round of renewals
+	// maxIdleTime is how long all connections but one may stay unused. It is longer than the default
+	// interval of renewals.
+	maxIdleTime = 15 * time.Second
 )
 
 // conn is the HTTP client of a Locker from a URL. It follows no redirect.
@@ -31,13 +34,28 @@ type conn struct {
 	transport atomic.Pointer[http.Transport]
 }
 
-// connect takes t over. Its connections have no idle timeout, since they outlast trouble with new ones.
+// connect takes t over. Its last connection has no idle timeout, since it outlasts trouble with new ones.
 func (c *conn) connect(b *bucket, t *http.Transport) {
 	c.dialer = dialer.New(dialer.Config{Timeout: 30 * time.Second, Probe: func(ctx context.Context, _ string) error { return c.probe(ctx, b) }})
 	t.DialContext, t.IdleConnTimeout, t.MaxIdleConns, t.MaxIdleConnsPerHost = c.dialer.Dial, 0, 0, maxIdle
 	t.ForceAttemptHTTP2, t.TLSNextProto = false, nil // HTTP/1.1 closes a connection after a timeout
 	c.transport.Store(t)
 	b.conn, b.monitor = c, httpconn.ForDialer(connectionStatus, c.dialer)
+	go c.dialer.CloseUnused(maxIdleTime)
+}
+
+// CheckConns implements [lease.ConnChecker].
+func (b *bucket) CheckConns() {
+	if b.conn == nil {
+		return
+	}
+	b.conn.dialer.CloseDead(func(ctx context.Context, _ string) error {
+		fresh, err := b.conn.readOnNewConn(ctx, b)
+		if err == nil {
+			fresh.CloseIdleConnections()
+		}
+		return err
+	})
 }
 
 func (c *conn) Do(r *http.Request) (*http.Response, error) { return c.transport.Load().RoundTrip(r) }
@@ -57,6 +75,19 @@ func intercept(f func(next awss3.HTTPClient, r *http.Request) (*http.Response, e
 // probe reads over a new connection. If that works, later requests use it or newer ones, and
 // those under way get time to finish: Amazon's names have other addresses at every lookup.
 func (c *conn) probe(ctx context.Context, b *bucket) error {
+	fresh, err := c.readOnNewConn(ctx, b)
+	if err != nil {
+		return err
+	}
+	defer c.transport.Swap(fresh).CloseIdleConnections()
+	if !backoff.Sleep(ctx, connectTimeout) { // close may have missed it
+		fresh.CloseIdleConnections()
+	}
+	return nil
+}
+
+// readOnNewConn returns a new transport, whose only connection has served a read.
+func (c *conn) readOnNewConn(ctx context.Context, b *bucket) (*http.Transport, error) {
 	fresh := c.transport.Load().Clone()
 	var socket atomic.Pointer[httptrace.GotConnInfo]
 	limited, cancel := context.WithTimeout(ctx, connectTimeout)
@@ -68,13 +99,9 @@ func (c *conn) probe(ctx context.Context, b *bucket) error {
 		if info := socket.Load(); info != nil {
 			dialer.Avoid(info.Conn)
 		}
-		return err
+		return nil, err
 	}
-	defer c.transport.Swap(fresh).CloseIdleConnections()
-	if !backoff.Sleep(ctx, connectTimeout) { // close may have missed it
-		fresh.CloseIdleConnections()
-	}
-	return nil
+	return fresh, nil
 }
 
 func (c *conn) close() {

@@ -37,6 +37,8 @@ type Store struct {
 	callers chan struct{} // a semaphore: see shield
 	life    context.Context
 	end     context.CancelFunc
+
+	repeating chan struct{} // a semaphore: see snapshotsOnLiveConn
 }
 
 // New returns a Store, which owns the backend.
@@ -49,7 +51,7 @@ func New(backend Backend, config Config) *Store {
 	config.MaxRecordSize, config.MaxSlots = cmp.Or(config.MaxRecordSize, MaxRecordSize), cmp.Or(config.MaxSlots, MaxSlots)
 	config.MaxPoll = max(config.MaxPoll, leastMaxPoll)
 	config.RenewBatch, config.RenewCalls = max(config.RenewBatch, config.Batch), cmp.Or(config.RenewCalls, t.Calls, 64)
-	s := &Store{backend: backend, config: config, callers: make(chan struct{}, maxCallers)}
+	s := &Store{backend: backend, config: config, callers: make(chan struct{}, maxCallers), repeating: make(chan struct{}, 1)}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.watcher, s.config.Traits.Watch = backend.(Watcher)
 	s.creator, _ = backend.(Creator)
