@@ -21,81 +21,81 @@ import (
 // once, at least one sees the other. If both do, the reader gives way.
 
 // acquireShared takes the lock for a reader.
-func (s *store) acquireShared(c *driver.Claim, w *waiter) (_ *claimState, owner string, err error) {
+func (s *store) acquireShared(c *driver.Claim, w *waiter) (_ *claimState, rival holder, err error) {
 	alone := s.path(c.Name)
-	if owner, busy, err := s.busy(alone, w); busy || err != nil {
-		return nil, owner, err
+	if rival, busy, err := s.busy(alone, w); busy || err != nil {
+		return nil, rival, err
 	}
 	l, _, err := s.lockFile(c.Name, filepath.Join(s.folder(c.Name), c.ID+".lock"), nil)
 	if err == nil && l == nil {
 		err = errRemoved // a writer took the new file for a dead reader's
 	}
 	if err != nil {
-		return nil, "", err
+		return nil, holder{}, err
 	}
 	if _, taken, err := s.flocked(alone, w); taken || err != nil {
 		l.close() // at once, since a writer may be waiting for that
-		return nil, "", cmp.Or(err, errRemoved)
+		return nil, holder{}, cmp.Or(err, errRemoved)
 	}
 	l.label(c.Owner)
 	held.add(l)
-	return l, "", nil
+	return l, holder{}, nil
 }
 
 // findReader looks for a live reader, and removes the files of dead ones. If there is a live
 // one, w is notified when it leaves.
-func (s *store) findReader(folder string, w *waiter) (owner string, found bool, err error) {
+func (s *store) findReader(folder string, w *waiter) (rival holder, found bool, err error) {
 	files, err := os.ReadDir(folder)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", false, nil
+		return holder{}, false, nil
 	}
 	for _, f := range files {
 		if is, _ := filepath.Match(readerFile, f.Name()); !is {
 			continue
 		}
 		path := filepath.Join(folder, f.Name())
-		owner, found, err := s.busy(path, w)
+		rival, found, err := s.busy(path, w)
 		if found || err != nil && !errors.Is(err, errRemoved) {
-			return owner, found, err
+			return rival, found, err
 		}
 	}
 	_ = os.Remove(folder) // fails if a new reader has come
-	return "", false, err
+	return holder{}, false, err
 }
 
-// busy reports whether somebody has the lock with a file, and returns the holder's label.
+// busy reports whether somebody has the lock with a file, and returns the holder.
 // For a try it looks twice: another busy may have the flock for a moment. It looks more
 // often while there is no label: then a reader does not have the lock yet, and may give way.
 // A waiter need not, since it comes again.
-func (s *store) busy(path string, w *waiter) (owner string, busy bool, err error) {
+func (s *store) busy(path string, w *waiter) (rival holder, busy bool, err error) {
 	for tries := range 10 {
-		owner, busy, err = s.flocked(path, w)
-		if w != nil || !busy || tries > 0 && owner != "" {
+		rival, busy, err = s.flocked(path, w)
+		if w != nil || !busy || tries > 0 && rival.owner != "" {
 			break
 		}
 		time.Sleep(time.Millisecond)
 	}
-	return owner, busy, err
+	return rival, busy, err
 }
 
-// flocked reports whether the flock on a file is taken, and returns the holder's label. If
+// flocked reports whether the flock on a file is taken, and returns the holder. If
 // it is free, a dead process left the file, and flocked removes it.
-func (s *store) flocked(path string, w *waiter) (owner string, taken bool, err error) {
+func (s *store) flocked(path string, w *waiter) (rival holder, taken bool, err error) {
 	f, err := openExisting(path, os.O_RDONLY|noFollow|noBlock)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", false, nil
+		return holder{}, false, nil
 	}
 	if err != nil {
-		return "", false, err
+		return holder{}, false, err
 	}
 	if w != nil {
 		s.waiters.add(path, w) // before trying the flock, as in lockFile
 	}
 	l := &claimState{store: s, path: path, flocked: f}
 	free, err := l.lock()
-	owner = readOwner(f)
+	rival = readHolder(f)
 	l.close()
-	return owner, err == nil && !free, err
+	return rival, err == nil && !free, err
 }
 
 // makeFolder creates a folder for readers if there is none, with the permissions of the
