@@ -56,7 +56,7 @@ func TestLabel_Elections(t *testing.T) {
 	follower := lockerOn(t, strings.Replace(server.URL(), "//postgres@", "//follower@", 1), Options{})
 	labelLocks := func(t *testing.T) (n int) {
 		t.Helper()
-		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel).Scan(&n))
+		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel+notStamp).Scan(&n))
 		return n
 	}
 

@@ -110,7 +110,7 @@ func queueAndWork(t *testing.T, s server, url string, n int) {
 		pids, err := locked(ctx, admin, "n")
 		must(t, err)
 		var sessions int
-		must(t, admin.QueryRow(ctx, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2").Scan(&sessions))
+		must(t, admin.QueryRow(ctx, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2"+notStamp).Scan(&sessions))
 		return len(pids) == n+1 && sessions == n+1
 	})
 	must(t, h.Release(ctx))

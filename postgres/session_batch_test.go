@@ -164,7 +164,7 @@ func TestBatch_LabelsLeaveRoomInTheLockTable(t *testing.T) {
 	server := own(t, "max_locks_per_transaction=10", "max_connections=40")
 	admin, st := poolOf(t, server.URL()), storeOn(t, server.URL(), Options{})
 	labelLocks := func() (n int) {
-		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel).Scan(&n))
+		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel+notStamp).Scan(&n))
 		return n
 	}
 	claims := batchOf(st, 5, func(c *driver.Claim) { c.Publish, c.Owner = true, strings.Repeat("o", 150) })

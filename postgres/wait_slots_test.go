@@ -50,7 +50,7 @@ func TestFiftySlotWaitersNeedOneConnectionEach_Long(t *testing.T) {
 	time.Sleep(1500 * time.Millisecond) // until each has scanned the slots again
 	within(t, 30*time.Second, "one session for each Locker", func() bool {
 		var sessions int
-		must(t, admin.QueryRow(ctx, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2").Scan(&sessions))
+		must(t, admin.QueryRow(ctx, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2"+notStamp).Scan(&sessions))
 		return sessions == waiters+1
 	})
 	must(t, holder.Close())
