@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
-	"regexp"
-	"strings"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,14 +15,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
-// masterNetwork tells a dial of the master from one of a Sentinel: go-redis passes it through.
-const masterNetwork = "master"
-
-// Sentinels is a client of the master that Sentinels name, which can have a Pool. go-redis' failover
-// client only finds the master for it.
+// Sentinels is a client of the master that Sentinels name, which can have a Pool.
 type Sentinels struct {
 	*goredis.Client
-	finder *goredis.Client
 	dialer *dialer.Dialer
 	dial   dialer.DialFunc
 	addrs  []string // of the URL
@@ -32,9 +26,11 @@ type Sentinels struct {
 	options goredis.Options // for a Sentinel
 	server  goredis.Options // for any other server
 
-	mu     sync.Mutex
-	master Master
-	dialed map[string]bool // the Dialer's names for its address
+	mu       sync.Mutex
+	master   Master
+	dialed   map[string]bool // the Dialer's names for its address
+	followed *goredis.Client // of the Sentinel whose announcements are heard; may be nil
+	known    []string        // addrs, and the peers that Sentinels have named
 
 	// For Poll, also under mu.
 	preferred  string
@@ -65,13 +61,15 @@ func (s *Sentinels) InfoOf(ctx context.Context, addr string) (string, error) {
 func (a *Access) OpenSentinels(o *goredis.UniversalOptions, timeout time.Duration) (*Sentinels, *dialer.Dialer) {
 	s := &Sentinels{dial: o.Dialer, addrs: o.Addrs, name: o.MasterName, options: *o.Simple(), server: *o.Simple()}
 	s.preferred = o.Addrs[0]
+	s.known = slices.Clone(o.Addrs)
 	s.clients = make(map[string]*goredis.Client)
 	s.othersIdle = time.AfterFunc(keepOthersFor, s.closeOthers)
 	s.options.DB, s.options.Username, s.options.Password = 0, o.SentinelUsername, o.SentinelPassword
 	s.dialer = a.openDialer(timeout, s.probe)
-	failover, plain := o.Failover(), o.Simple()
-	failover.Dialer, plain.Dialer, plain.Addr = s.dialForFinder, s.dialMaster, FailoverAddr
-	s.finder, s.Client = goredis.NewFailoverClient(failover), goredis.NewClient(plain)
+	master := o.Simple()
+	master.Dialer = s.dialMaster
+	master.Addr = FailoverAddr
+	s.Client = goredis.NewClient(master)
 	return s, s.dialer
 }
 
@@ -84,10 +82,8 @@ func (s *Sentinels) probe(ctx context.Context, addr string) error {
 	if isMaster {
 		return errors.New("the Pool replaces the connections to the master")
 	}
-	o := s.options
-	o.Addr = addr
-	client := goredis.NewSentinelClient(&o)
-	return errors.Join(client.GetMasterAddrByName(ctx, s.name).Err(), client.Close())
+	client := s.newClient(addr, s.dial)
+	return errors.Join(s.askMaster(ctx, client).err, client.Close())
 }
 
 // Close closes the connections to the Sentinels too.
@@ -95,9 +91,13 @@ func (s *Sentinels) Close() error {
 	s.mu.Lock()
 	clients := s.clients
 	s.clients = nil
+	followed := s.followed
 	s.othersIdle.Stop()
 	s.mu.Unlock()
-	errs := []error{s.Client.Close(), s.finder.Close()}
+	if followed != nil {
+		s.unfollow(followed)
+	}
+	errs := []error{s.Client.Close()}
 	for _, client := range clients {
 		errs = append(errs, client.Close())
 	}
@@ -108,7 +108,7 @@ func (s *Sentinels) Close() error {
 func (s *Sentinels) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) {
 	var attempts []errclass.Attempt
 	for rounds := 1; len(attempts) < rounds; {
-		conn, err := s.finder.Options().Dialer(ctx, masterNetwork, FailoverAddr)
+		conn, err := s.dialNamed(ctx)
 		if err == nil || !fromSentinels(err) {
 			return conn, err
 		}
@@ -120,21 +120,23 @@ func (s *Sentinels) dialMaster(ctx context.Context, _, _ string) (net.Conn, erro
 	return nil, errclass.Doubt(s.dialer, errclass.Login(attempts...))
 }
 
-func (s *Sentinels) dialForFinder(ctx context.Context, network, addr string) (net.Conn, error) {
-	if network == masterNetwork {
-		s.SetMaster(addr)
-	}
-	conn, err := s.dial(ctx, "tcp", addr)
-	switch {
-	case err != nil:
+// dialNamed connects to the master that a Sentinel names now.
+func (s *Sentinels) dialNamed(ctx context.Context) (net.Conn, error) {
+	before := s.Master()
+	addr, err := s.findMaster(ctx)
+	if err != nil {
 		return nil, err
-	case network != masterNetwork:
-		return &sentinelConn{Conn: conn, sentinels: s}, nil
-	case !s.adopt(conn, addr):
+	}
+	if now := s.Master(); now != before { // a late answer must not undo a switch
+		addr = now.Addr
+	}
+	s.SetMaster(addr)
+	conn, err := s.dial(ctx, "tcp", addr)
+	if err == nil && !s.adopt(conn, addr) {
 		_ = conn.Close()
 		return nil, errors.New("the Sentinels have just named another master")
 	}
-	return conn, nil
+	return conn, err
 }
 
 // adopt notes a new connection to addr, and reports whether that is still the master.
@@ -160,37 +162,4 @@ func (s *Sentinels) SetMaster(addr string) {
 		s.master = Master{addr, s.master.switches + 1}
 		s.dialed = make(map[string]bool)
 	}
-}
-
-// switchMessage matches a Sentinel's announcement: the master's name, its old address and its new.
-var switchMessage = regexp.MustCompile(`\+switch-master\r\n\$\d+\r\n(\S+) \S+ \d+ (\S+) (\d+)\r\n`)
-
-// maxSwitchMessage allows for two host names of the greatest length.
-const maxSwitchMessage = 1 << 10
-
-// sentinelConn is a connection to a Sentinel. go-redis subscribes to its announcements, but has no
-// callback for them, so they are read as they pass.
-type sentinelConn struct {
-	net.Conn
-	sentinels *Sentinels
-	tail      string // may be the start of an announcement
-}
-
-func (c *sentinelConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	text := c.tail + string(p[:n])
-	for _, m := range switchMessage.FindAllStringSubmatch(text, -1) {
-		if m[1] == c.sentinels.name {
-			c.sentinels.SetMaster(net.JoinHostPort(m[2], m[3]))
-		}
-		_, text, _ = strings.Cut(text, m[0])
-	}
-	c.tail = text[max(len(text)-maxSwitchMessage, 0):]
-	return n, err
-}
-
-// Close puts the address last: go-redis keeps the connections of a Sentinel that serves it.
-func (c *sentinelConn) Close() error {
-	dialer.Avoid(c.Conn)
-	return c.Conn.Close()
 }

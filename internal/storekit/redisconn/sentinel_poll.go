@@ -167,9 +167,7 @@ func (s *Sentinels) clientOf(addr string) *goredis.Client {
 		return nil
 	}
 	if s.clients[addr] == nil {
-		o := s.options
-		o.Addr, o.MaxIdleConns = addr, 1
-		s.clients[addr] = goredis.NewClient(&o)
+		s.clients[addr] = s.newClient(addr, s.dial)
 	}
 	if addr != s.preferred {
 		s.othersIdle.Reset(keepOthersFor)
