@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -23,10 +24,18 @@ const (
 	ioTimeout   = 3 * time.Second
 )
 
+const (
+	// maxCalls is how many calls may be under way to a distant server.
+	maxCalls = 16
+	// defaultPoolSize has one more connection for renewals. A near server gets fewer.
+	defaultPoolSize = maxCalls + 1
+)
+
 // client returns a client that sends each request once and obeys deadlines.
 func (a *address) client(refuseEviction bool) *ownClient {
 	o := a.Options(dialTimeout, ioTimeout)
 	o.Addrs = a.addrs
+	o.PoolSize = cmp.Or(o.PoolSize, defaultPoolSize)
 	o.MasterName = a.master
 	o.IsClusterMode = a.cluster
 	o.SentinelUsername, o.SentinelPassword = a.sentinelUser, a.sentinelPassword
@@ -88,6 +97,7 @@ type target struct {
 
 // send sends requests on connections that the application's commands cannot occupy.
 func (t target) send(ctx context.Context, op driver.Op, requests []*redisconn.Request) {
+	requests[0].Repeatable = true // by store.Do, or for a release by package lock
 	switch {
 	case t.pool == nil:
 		redisconn.SendPipelined(ctx, t.client, requests...)

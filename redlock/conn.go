@@ -33,9 +33,6 @@ func newClient(theirs *goredis.Client, timeout time.Duration, check func(context
 	if o.ReadTimeout >= 0 {
 		o.ReadTimeout = max(o.ReadTimeout, timeout, time.Second)
 	}
-	if o.ConnMaxLifetime <= 0 || o.ConnMaxLifetime > maxConnAge {
-		o.ConnMaxLifetime = maxConnAge
-	}
 	tokens := &streamedCredentials{provider: o.StreamingCredentialsProvider}
 	if tokens.provider != nil {
 		o.StreamingCredentialsProvider, o.CredentialsProviderContext = nil, tokens.get
@@ -49,16 +46,28 @@ func newClient(theirs *goredis.Client, timeout time.Duration, check func(context
 		}
 		return check(ctx, c)
 	}
-	base := goredis.NewClient(&o)
+	c := &client{theirs: theirs, base: withHooksOf(theirs, o), tokens: tokens}
+	if c.pool = redisconn.NewPool(c.base, false); c.pool != nil {
+		c.UniversalClient = c.pool.Client()
+		return c
+	}
+	if o.ConnMaxLifetime <= 0 || o.ConnMaxLifetime > maxConnAge {
+		_ = c.base.Close() // it has no connection yet
+		o.ConnMaxLifetime = maxConnAge
+		c.base = withHooksOf(theirs, o)
+	}
+	c.UniversalClient = c.base
+	return c
+}
+
+// withHooksOf returns a new client with the hooks of theirs.
+func withHooksOf(theirs *goredis.Client, o goredis.Options) *goredis.Client {
+	client := goredis.NewClient(&o)
 	hooks, _ := redisconn.Hooks(theirs)
 	for _, hook := range hooks {
-		base.AddHook(hook)
+		client.AddHook(hook)
 	}
-	c := &client{UniversalClient: base, theirs: theirs, base: base, tokens: tokens, pool: redisconn.NewPool(base, false)}
-	if c.pool != nil {
-		c.UniversalClient = c.pool.Client()
-	}
-	return c
+	return client
 }
 
 func (c *client) send(ctx context.Context, r *redisconn.Request, renewal bool) {

@@ -93,6 +93,7 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 		args = append(args, e.op, e.entry, e.n, &e.keys.base)
 	}
 	r := lockScript.Run(1+len(operations), args...)
+	r.Repeatable = t.written != nil // in the next round
 	n.client.send(ctx, &r, len(operations) > 0 && operations[0].op == opRenew)
 	if r.Err() != nil {
 		return nil, 0, redisconn.OutOfTime(ctx, r.Err())

@@ -1,53 +1,170 @@
 package connpool
 
 import (
+	"context"
 	"slices"
 	"time"
+
+	"github.com/interlock-go/lock/internal/base/backoff"
 )
 
 const (
-	// slowAttempt is the time after which an attempt to connect may be hanging.
-	slowAttempt = time.Second
-	// throttleFor is how long attempts are throttled after a slow one has failed.
-	throttleFor = time.Minute
+	// checkEvery is how often a Pool in use looks for silent connections and for attempts that hang.
+	checkEvery = 100 * time.Millisecond
+	// probeWaits is how many further attempts may begin while one waits for its probe.
+	probeWaits = 4
+	// tryAnywayEvery is how often an attempt goes on although its probe has no answer.
+	tryAnywayEvery = 10 * time.Second
+	// readDelay is the time for callers to read the answers that came with that to a probe.
+	readDelay = 10 * time.Millisecond
 )
 
-// The methods in this file need p.mu.
+// check is called by p.checker.
+func (p *Pool[C]) check() {
+	p.mu.Lock()
+	defer p.settleAndUnlock()
+	p.checking = false
+	if p.config.Silence != nil {
+		p.replaceSilent()
+	}
+}
+
+// probe reports whether the doubtful attempt m should go on, and otherwise ends it. A slow server
+// answers what it owes before the probe. A server that does not answer may have a successor elsewhere.
+func (p *Pool[C]) probe(ctx context.Context, m *member[C], haste time.Duration) bool {
+	limited, cancel := context.WithTimeout(ctx, probeWaits*haste)
+	defer cancel()
+	took := p.config.Probe(limited)
+	unanswered := limited.Err() != nil
+	if took > 0 {
+		backoff.Sleep(ctx, min(took, checkEvery)+readDelay)
+	}
+	p.mu.Lock()
+	defer p.settleAndUnlock()
+	now := time.Now()
+	p.pace.noteSlowness(took, now)
+	inVain := unanswered && (now.Sub(p.triedAnyway) < tryAnywayEvery || p.pace.slowness(now) > 0)
+	if ctx.Err() != nil || inVain || !p.isStuck(now) {
+		p.attempts = without(p.attempts, m)
+		return false
+	}
+	if unanswered {
+		p.triedAnyway = now
+	}
+	m.probes = false
+	m.began = now
+	return true
+}
+
+// The methods below need p.mu.
+
+// scheduleCheck arms p.checker while anybody waits for the server.
+func (p *Pool[C]) scheduleCheck() {
+	awaitsAnswers := p.config.Silence != nil && len(p.idle) < len(p.open)
+	if !p.checking && p.life.Err() == nil && (awaitsAnswers || len(p.waiters) > 0) {
+		p.checking = true
+		p.checker.Reset(checkEvery)
+	}
+}
+
+// replaceSilent begins an attempt if a request is unanswered for too long. All connections are
+// outdated then, since one fault may have hit them all.
+func (p *Pool[C]) replaceSilent() {
+	now := time.Now()
+	due := false
+	for _, m := range p.open {
+		if !p.pace.isSilent(p.config.Silence(m.conn), m.haste, now) {
+			continue
+		}
+		superseded := p.isSuperseded(m)
+		p.config.Silent(m.conn, superseded)
+		due = due || !superseded && p.mayRetry(m.haste, now)
+	}
+	if !due {
+		return
+	}
+	for _, m := range p.open {
+		p.outdate(m)
+	}
+	if p.makeRoom() {
+		p.connect(true)
+	}
+}
+
+// isStuck reports whether a request or a waiter needs a new connection, and no attempt promises one.
+func (p *Pool[C]) isStuck(now time.Time) bool {
+	promising := func(m *member[C]) bool { return !m.probes && !p.pace.hangs(m.began, p.haste(), now) }
+	if slices.ContainsFunc(p.attempts, promising) {
+		return false
+	}
+	for _, m := range p.open {
+		if !p.isSuperseded(m) && p.pace.isSilent(p.config.Silence(m.conn), m.haste, now) {
+			return true
+		}
+	}
+	return len(p.open) == 0 && len(p.waiters) > 0
+}
+
+// mayRetry reports whether the last attempt is old enough for another, whatever has become of it.
+func (p *Pool[C]) mayRetry(haste time.Duration, now time.Time) bool {
+	if len(p.attempts) == 0 {
+		return p.last.Err == nil || now.Sub(p.last.Began) >= haste
+	}
+	return p.pace.hangs(p.attempts[len(p.attempts)-1].began, haste, now)
+}
 
 // isPaused reports whether it is too soon after a failure to connect again.
 func (p *Pool[C]) isPaused() bool {
 	if p.last.Err == nil || time.Since(p.last.Ended) >= p.config.Pause {
 		return false
 	}
-	return len(p.open) > 0 || !p.last.isSlow() && p.config.MaxFailures > 0 && p.failures >= p.config.MaxFailures
+	failedQuickly := p.last.Ended.Sub(p.last.Began) < retryAfter
+	keepsFailing := p.config.MaxFailures > 0 && p.failures >= p.config.MaxFailures
+	return len(p.open) > 0 || failedQuickly && keepsFailing
 }
 
-func (o Outcome) isSlow() bool { return o.Ended.Sub(o.Began) >= slowAttempt }
-
-// throttle returns how long the next attempt must wait for those under way. A server that lacks CPU
-// time lets concurrent TLS handshakes or logins all time out, and answers no request meanwhile.
-func (p *Pool[C]) throttle() time.Duration {
-	if len(p.attempts) == 0 || time.Since(p.timedOut) >= throttleFor {
-		return 0
-	}
-	return slowAttempt - time.Since(p.attempts[len(p.attempts)-1].began)
-}
-
-// connectForWaiters begins an attempt for each waiter, since an earlier caller's may hang.
+// connectForWaiters begins the attempts that would serve a waiter sooner.
 func (p *Pool[C]) connectForWaiters() {
-	for _, w := range p.waiters {
-		if w.connecting {
-			continue
-		}
-		if wait := p.throttle(); wait > 0 && !w.urgent {
-			p.throttled.Reset(wait)
-			return
-		}
-		if !p.makeRoom() {
-			return
-		}
-		p.connect(w)
+	if len(p.waiters) == 0 {
+		return
 	}
+	now := time.Now()
+	p.pace.noteWaiters(now)
+	first := p.waiters[0]
+	missing := min(len(p.waiters), p.shortage(first.urgent, now))
+	for missing > 0 {
+		mayAdd := len(p.attempts) < min(missing, p.pace.concurrentAttempts(now))
+		// With Silence, the open connections show whether an attempt that hangs matters.
+		retries := (p.config.Silence == nil || len(p.open) == 0) && p.mayRetry(first.haste, now)
+		if !mayAdd && !retries || !p.makeRoom() {
+			return
+		}
+		p.connect(!mayAdd)
+	}
+}
+
+// shortage returns how many more connections would be of use.
+func (p *Pool[C]) shortage(urgent bool, now time.Time) int {
+	switch {
+	case p.config.Few == 0, len(p.open) == 0:
+		return p.config.Size
+	case p.pace.isSlow(now) && p.pace.rests(now):
+		return 0
+	case p.config.Costly != nil && p.config.Costly() && p.pace.hesitates(now):
+		return 0
+	case p.pace.isDistant():
+		return p.config.Size
+	}
+	n := p.config.Few
+	if urgent {
+		n++
+	}
+	for _, m := range p.open {
+		if !p.isSuperseded(m) {
+			n--
+		}
+	}
+	return n
 }
 
 // needsReplacement reports whether a new connection would supersede another.
@@ -60,20 +177,21 @@ func (p *Pool[C]) needsReplacement() bool {
 	return slices.ContainsFunc(p.attempts, func(m *member[C]) bool { return m.outdated != 0 })
 }
 
-// makeRoom reports whether another connection may be made. A full Pool that needs a replacement
-// gives up one connection for it, but not its last.
+// makeRoom reports whether another connection may be made. A full Pool gives up its newest attempt
+// if that hangs, but not its oldest. For a replacement it gives up a connection, but not its last.
 func (p *Pool[C]) makeRoom() bool {
 	excess := len(p.open) + len(p.attempts) - p.config.Size
 	switch {
 	case p.life.Err() != nil:
 		return false
-	case excess < 0:
+	case excess < 0, excess < p.config.Spare && p.needsReplacement():
 		return true
-	case !p.needsReplacement():
+	case len(p.attempts) > 0 && !p.mayRetry(p.haste(), time.Now()):
 		return false
-	case excess < p.config.Spare:
-		return true
-	case len(p.attempts) > 0 || len(p.open) == 1:
+	case len(p.attempts) > 1:
+		p.attempts[len(p.attempts)-1].cancel() // there is room once it has ended
+		return false
+	case !p.needsReplacement() || len(p.open) <= 1:
 		return false
 	case len(p.idle) > 0:
 		p.remove(p.idle[0])
@@ -94,36 +212,76 @@ func (p *Pool[C]) makeRoom() bool {
 	return false
 }
 
-// connect begins an attempt for w.
-func (p *Pool[C]) connect(w *waiter[C]) *member[C] {
+// haste returns that of the most urgent caller.
+func (p *Pool[C]) haste() time.Duration {
+	haste := retryAfter
+	if len(p.waiters) > 0 {
+		haste = p.waiters[0].haste
+	}
+	for _, m := range p.open {
+		haste = min(haste, m.haste)
+	}
+	return haste
+}
+
+// connect begins an attempt. doubtful says that it is needless if the server is only slow.
+func (p *Pool[C]) connect(doubtful bool) *member[C] {
 	p.serial++
-	m, serial, replaces := &member[C]{began: time.Now()}, p.serial, p.needsReplacement()
-	p.attempts, w.connecting = append(p.attempts, m), true
+	serial := p.serial
+	replaces := p.needsReplacement()
+	ctx, cancel := context.WithCancel(p.life)
+	m := &member[C]{began: time.Now(), cancel: cancel, haste: retryAfter}
+	probes := doubtful && p.config.Costly != nil && p.config.Costly()
+	m.probes = probes
+	p.attempts = append(p.attempts, m)
+	haste := p.haste()
 	go func() {
-		conn, err := p.config.Connect(p.life, replaces)
+		defer cancel()
+		if probes && !p.probe(ctx, m, haste) {
+			return
+		}
+		conn, err := p.config.Connect(ctx, replaces)
 		p.mu.Lock()
 		defer p.settleAndUnlock()
-		p.attempts, w.connecting = without(p.attempts, m), false
+		p.attempts = without(p.attempts, m)
+		if err != nil && ctx.Err() != nil {
+			return // that says nothing about the server
+		}
 		p.last = Outcome{m.began, time.Now(), err}
 		if err != nil {
 			p.connectFailed()
 			return
 		}
-		m.conn, p.open[conn], p.idle = conn, m, append(p.idle, m)
-		p.failures, p.newest = 0, max(p.newest, serial)
-		p.evictSuperseded()
+		m.conn = conn
+		p.connected(m, serial)
 	}()
 	return m
+}
+
+// connected adds the connection that p.last has made.
+func (p *Pool[C]) connected(m *member[C], serial uint64) {
+	p.open[m.conn] = m
+	p.idle = append(p.idle, m)
+	p.failures = 0
+	p.pace.connected(p.last.Ended.Sub(m.began), p.last.Ended)
+	if serial > p.newest {
+		p.newest = serial
+		p.newestConn = m.conn
+	}
+	for _, older := range p.attempts {
+		if older.began.Before(m.began) && p.pace.hangs(older.began, min(p.haste(), silentAfter), p.last.Ended) {
+			older.cancel() // a later one has overtaken it
+		}
+	}
+	p.evictSuperseded()
 }
 
 // connectFailed acts on p.last.
 func (p *Pool[C]) connectFailed() {
 	p.failures++
-	if p.last.isSlow() {
-		p.timedOut = p.last.Ended
-	}
-	if len(p.open) == 0 {
-		p.fail(p.last.Err, func(w *waiter[C]) bool { return !w.connecting && !w.since.After(p.last.Began) })
+	olderMaySucceed := len(p.attempts) > 0 && p.attempts[0].began.Before(p.last.Began)
+	if len(p.open) == 0 && !olderMaySucceed {
+		p.fail(p.last.Err, func(w *waiter[C]) bool { return !w.since.After(p.last.Began) })
 	}
 	p.failStalled()
 	time.AfterFunc(p.config.Pause, p.settle)

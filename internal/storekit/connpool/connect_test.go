@@ -81,43 +81,117 @@ func TestGet_HandshakesOverloadTheServer_ItRecovers(t *testing.T) {
 	})
 }
 
-func TestGet_AnEarlierAttemptHangs_BeginsAnother(t *testing.T) {
-	const quick = 10 * time.Millisecond
+func TestGet_AttemptsHangUntilAnOutageEnds_ConnectsSoonAfter(t *testing.T) {
 	for name, c := range map[string]struct {
-		sinceTimeout time.Duration
-		urgent       bool
-		want         time.Duration
+		size   int
+		urgent bool
+		want   time.Duration
 	}{
-		"throttled":           {time.Second, false, slowAttempt + quick},
-		"urgent":              {time.Second, true, quick},
-		"no longer throttled": {throttleFor, false, quick},
+		"ordinary":  {poolSize, false, retryAfter + 2*checkEvery},
+		"full pool": {2, false, retryAfter + 2*checkEvery},
+		"urgent":    {poolSize, true, retryAfter / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				var attempts atomic.Int32
-				p := newPool(t, func() time.Duration {
-					if attempts.Add(1) <= 2 {
-						return time.Hour
-					}
-					return quick
+				var serial atomic.Int64
+				end := time.Now().Add(2100 * time.Millisecond)
+				p := New(Config[int64]{
+					Connect: func(ctx context.Context, _ bool) (int64, error) {
+						n := serial.Add(1)
+						if n > 1 && time.Now().Before(end) {
+							<-ctx.Done()
+						}
+						return n, ctx.Err()
+					},
+					Close: func(int64) {},
+					Size:  c.size, MaxIdle: c.size,
 				})
-				if _, err := p.Get(t.Context(), false); !errors.Is(err, errTimeout) {
-					t.Fatalf("got %v, want a timeout", err)
-				}
-				time.Sleep(c.sinceTimeout)
-				impatient, cancel := context.WithCancel(t.Context())
-				cancel()
-				if _, err := p.Get(impatient, false); !errors.Is(err, context.Canceled) {
-					t.Fatalf("got %v, want the error of ctx", err)
-				}
-				time.Sleep(time.Nanosecond) // its attempt is the second
-				began := time.Now()
-				_, err := p.Get(t.Context(), c.urgent)
+				defer p.Close()
+				first, err := p.Get(t.Context(), false)
 				expect.OK(t, err)
-				if took := time.Since(began).Round(time.Millisecond); took != c.want {
-					t.Errorf("Get took %v, want %v", took, c.want)
+				p.Drop(first)
+				ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
+				defer cancel()
+				_, err = p.Get(ctx, c.urgent)
+				expect.OK(t, err)
+				if took := time.Since(end); took > c.want {
+					t.Errorf("Get returned %v after the outage, want %v", took, c.want)
 				}
 			})
 		})
 	}
+}
+
+// watched is a connection whose silence a Pool can see.
+type watched struct{ asked atomic.Pointer[time.Time] }
+
+func (c *watched) silence() time.Duration {
+	if asked := c.asked.Load(); asked != nil {
+		return time.Since(*asked)
+	}
+	return 0
+}
+
+// A login takes the server as long as 300 requests, and 20 logins stall it for 3 s.
+func TestGet_ManyPoolsAndASlowServer_NoConnectionIsReplaced(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const pools, few = 20, 4
+		var server serialServer
+		var slow atomic.Bool
+		var logins, longest atomic.Int64
+		work := func(d time.Duration) time.Duration {
+			if !slow.Load() {
+				d /= 20
+			}
+			took := server.enqueue(d)
+			time.Sleep(took)
+			return took
+		}
+		var all []*Pool[*watched]
+		for range pools {
+			p := New(Config[*watched]{
+				Connect: func(context.Context, bool) (*watched, error) {
+					logins.Add(1)
+					work(150 * time.Millisecond)
+					return new(watched), nil
+				},
+				Costly:  func() bool { return true },
+				Probe:   func(context.Context) time.Duration { return work(3 * time.Millisecond) },
+				Close:   func(*watched) {},
+				Silence: (*watched).silence, Silent: func(*watched, bool) {},
+				Size: poolSize, Few: few, MaxIdle: poolSize,
+			})
+			defer p.Close()
+			c, err := p.Get(t.Context(), false)
+			expect.OK(t, err)
+			work(time.Millisecond / 2)
+			p.Put(c)
+			all = append(all, p)
+		}
+		slow.Store(true)
+		logins.Store(0)
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		var callers sync.WaitGroup
+		for i := range pools * 8 {
+			p := all[i%pools]
+			callers.Go(func() {
+				for ctx.Err() == nil {
+					c, err := p.Get(ctx, false)
+					if err != nil {
+						return
+					}
+					c.asked.Store(new(time.Now()))
+					longest.Store(max(longest.Load(), int64(work(time.Millisecond/2))))
+					c.asked.Store(nil)
+					p.Put(c)
+				}
+			})
+		}
+		callers.Wait()
+		if n, took := logins.Load(), time.Duration(longest.Load()); n > pools*(few-1) || took > 4*time.Second {
+			t.Errorf("%d logins, and a request took %v", n, took)
+		}
+		time.Sleep(time.Minute) // for the attempts to end
+	})
 }

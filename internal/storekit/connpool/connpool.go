@@ -3,13 +3,15 @@
 // accepts no new ones:
 //
 //  1. A connection is outdated if it may lead to the wrong server, or to none. It stays in use
-//     until a connection that was begun after that works.
+//     until a connection that was begun after that works, and beyond if it proves to be as good.
 //  2. A request that is given up keeps its connection: see [Pool.Abandon].
 //  3. Connections are made in the background. An attempt outlives its caller and serves a later
 //     one, or a server whose login takes longer than a request could never be reached.
 //  4. Callers get connections in order of arrival, urgent ones first. If no new one can be had,
 //     they wait for those in use.
-//  5. After an attempt has timed out, those for callers that are not urgent are throttled.
+//  5. A login costs a server as much as a hundred requests. So connections are made one at a time,
+//     unless the server is distant and prompt. An attempt that hangs is joined by another each second.
+//  6. A slow server is not a silent one: the time limits grow with its recent answers. See pace.go.
 package connpool
 
 import (
@@ -28,17 +30,37 @@ var ErrClosed = errors.New("the connection pool is closed")
 
 // Config configures a Pool.
 type Config[C comparable] struct {
-	// Connect makes a connection. It sets its own time limit: ctx ends only with the Pool. If
-	// replaces is set, others are closed on success, so it must check that the server can serve.
+	// Connect makes a connection. It sets its own time limit: ctx ends only with the Pool, or in favor
+	// of a later attempt. If replaces is set, others are closed on success, so it must check that the
+	// server can serve.
 	Connect func(ctx context.Context, replaces bool) (C, error)
 	// Close closes a connection that is not in use.
 	Close func(C)
 	// Outdated, if not nil, is asked about idle connections before use. It must not block.
 	Outdated func(C) bool
+	// AsGood, if not nil, reports whether an outdated connection that still answers may stay beside a
+	// newer one, which may be closed. It must not block.
+	AsGood func(outdated, newer C) bool
+
+	// Silence, if not nil, returns for how long a connection has owed an answer that the server gives
+	// at once, or 0. If that is too long, the Pool replaces its connections, and calls Silent again and
+	// again. replaced says that a newer connection works. Neither may block.
+	Silence func(C) time.Duration
+	Silent  func(c C, replaced bool)
+	// Costly, if not nil, reports whether a login costs the server milliseconds. It needs Probe and
+	// Silence, and must not block.
+	Costly func() bool
+	// Probe asks the server something that costs it much less than a login, on a new
+	// connection. It returns how long the answer took, or 0 without one. If it returns 0 before ctx
+	// ends, the login follows at once.
+	Probe func(ctx context.Context) time.Duration
 
 	// Size is the most connections at a time, and Spare how many more there may be during a
 	// replacement. MaxIdle is the most that are kept idle.
 	Size, Spare, MaxIdle int
+	// Few, if not 0, is how many connections are made for callers, unless the server is distant. An
+	// urgent caller gets one more. It needs Silence.
+	Few int
 	// Patience is how long a caller waits for a new connection before it takes an outdated one.
 	Patience time.Duration
 	// Pause is the time without attempts to connect after one has failed, if a connection is open
@@ -61,13 +83,16 @@ type Pool[C comparable] struct {
 	closing     []C          // for settleAndUnlock
 	serial      uint64       // of the latest attempt
 	newest      uint64       // the highest serial of an attempt that has succeeded
+	newestConn  C            // of that attempt
 	wanted      bool         // Replace waits for room
 	replacement *member[C]   // the last attempt that Replace began
 	returned    time.Time    // of the last Put
 	last        Outcome
-	failures    int         // attempts that have failed in a row
-	timedOut    time.Time   // when a slow attempt last failed
-	throttled   *time.Timer // calls settle when the next attempt may begin
+	failures    int       // attempts that have failed in a row
+	triedAnyway time.Time // see tryAnywayEvery
+	pace        pace
+	checker     *time.Timer // calls check
+	checking    bool        // checker is armed
 }
 
 // Outcome is that of an attempt to connect.
@@ -78,10 +103,15 @@ type Outcome struct {
 
 // member is a connection, or an attempt to make one.
 type member[C comparable] struct {
-	conn  C
-	began time.Time
+	conn   C
+	began  time.Time          // of the attempt
+	cancel context.CancelFunc // ends the attempt
+	probes bool               // the attempt waits for Config.Probe
+	taken  time.Time          // when a caller last got it
+	haste  time.Duration      // of that caller while it waits: see hasteOf
 	// If it is outdated, or its request is abandoned: the first serial that supersedes it. Otherwise 0.
 	outdated, abandoned uint64
+	answered            bool        // it has been put back since it became outdated
 	interrupt           *time.Timer // ends the abandoned request
 	evicted             bool        // interrupt was made to fire
 }
@@ -90,8 +120,8 @@ type member[C comparable] struct {
 func New[C comparable](config Config[C]) *Pool[C] {
 	p := &Pool[C]{config: config, open: make(map[C]*member[C])}
 	p.life, p.cancel = context.WithCancel(context.Background()) //nolint:gosec // Close calls it
-	p.throttled = time.AfterFunc(throttleFor, p.settle)
-	p.throttled.Stop()
+	p.checker = time.AfterFunc(time.Hour, p.check)
+	p.checker.Stop()
 	return p
 }
 
@@ -100,13 +130,18 @@ func (p *Pool[C]) Put(c C) {
 	p.mu.Lock()
 	defer p.settleAndUnlock()
 	m := p.open[c]
+	now := time.Now()
+	p.pace.answered(now.Sub(m.taken), now)
+	m.answered = true
+	m.haste = retryAfter
+	p.keepIfAsGood(m)
 	interrupted := m.interrupt != nil && !m.interrupt.Stop()
 	if interrupted || m.evicted || p.isSuperseded(m) {
 		p.remove(m)
 		return
 	}
 	m.abandoned, m.interrupt = 0, nil
-	p.idle, p.returned = append(p.idle, m), time.Now()
+	p.idle, p.returned = append(p.idle, m), now
 }
 
 // Drop takes back a connection that is of no use, and closes it.
@@ -125,6 +160,8 @@ func (p *Pool[C]) Abandon(c C, interrupt func()) {
 	defer p.settleAndUnlock()
 	m := p.open[c]
 	m.abandoned, m.interrupt = p.serial+1, time.AfterFunc(LateLimit, interrupt)
+	m.haste = retryAfter
+	m.answered = false
 	if p.isSuperseded(m) {
 		p.evict(m)
 	}
@@ -182,13 +219,14 @@ type State struct {
 	Open, Idle, Connecting int
 	Returned               time.Time // of the last Put
 	Last                   Outcome
+	Rests                  bool // the last login was slow, so the next should wait if it can
 }
 
 // State returns the present state.
 func (p *Pool[C]) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return State{len(p.open), len(p.idle), len(p.attempts), p.returned, p.last}
+	return State{len(p.open), len(p.idle), len(p.attempts), p.returned, p.last, p.pace.rests(time.Now())}
 }
 
 // Close closes the connections: those that a caller uses when they come back, and the others now.
@@ -196,6 +234,7 @@ func (p *Pool[C]) Close() {
 	p.mu.Lock()
 	defer p.settleAndUnlock()
 	p.cancel()
+	p.checker.Stop()
 	p.evictSuperseded()
 	p.fail(ErrClosed, func(*waiter[C]) bool { return true })
 }
@@ -212,6 +251,15 @@ func (p *Pool[C]) outdate(members ...*member[C]) {
 		if m.outdated == 0 {
 			m.outdated = p.serial + 1
 		}
+		m.answered = false
+	}
+}
+
+// keepIfAsGood saves the login that would replace an outdated connection.
+func (p *Pool[C]) keepIfAsGood(m *member[C]) {
+	replaced := m.outdated != 0 && m.outdated <= p.newest
+	if replaced && m.answered && p.config.AsGood != nil && p.config.AsGood(m.conn, p.newestConn) {
+		m.outdated = 0
 	}
 }
 
@@ -221,6 +269,7 @@ func (p *Pool[C]) isSuperseded(m *member[C]) bool {
 
 func (p *Pool[C]) evictSuperseded() {
 	for _, m := range p.open {
+		p.keepIfAsGood(m)
 		if p.isSuperseded(m) {
 			p.evict(m)
 		}

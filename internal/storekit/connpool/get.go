@@ -14,10 +14,10 @@ const stallLimit = 3 * time.Second
 
 // waiter is a call of Get that found no idle connection.
 type waiter[C comparable] struct {
-	urgent     bool
-	since      time.Time
-	patient    time.Time // until then it takes no outdated connection
-	connecting bool      // an attempt was begun for it, and has not ended
+	urgent  bool
+	since   time.Time
+	patient time.Time     // until then it takes no outdated connection
+	haste   time.Duration // see hasteOf
 
 	done chan struct{} // closed when conn or err is set
 	conn C
@@ -27,14 +27,19 @@ type waiter[C comparable] struct {
 // Get returns a connection, which must be passed to Put or Drop. The error is that of ctx, or of
 // an attempt to connect. While a connection is open, it is never a refusal.
 func (p *Pool[C]) Get(ctx context.Context, urgent bool) (C, error) {
+	haste := hasteOf(ctx, urgent)
 	p.mu.Lock()
 	if len(p.waiters) == 0 {
 		if m := p.takeIdle(p.config.Patience == 0); m != nil {
+			m.taken = time.Now()
+			m.haste = haste
+			p.scheduleCheck()
 			p.mu.Unlock()
 			return m.conn, nil
 		}
 	}
 	w := p.enqueue(ctx, urgent)
+	w.haste = haste
 	p.settleAndUnlock()
 	for wake := time.NewTimer(time.Until(w.patient)); ; {
 		select {
@@ -138,18 +143,22 @@ func (p *Pool[C]) settleAndUnlock() {
 			}
 			m = p.takeIdle(true)
 		}
+		m.taken = now
+		m.haste = p.waiters[at].haste
 		p.waiters[at].conn = m.conn
 		close(p.waiters[at].done)
 		p.waiters = slices.Delete(p.waiters, at, at+1)
 	}
 	if p.wanted && p.makeRoom() {
-		p.wanted, p.replacement = false, p.connect(new(waiter[C]))
+		p.wanted = false
+		p.replacement = p.connect(false)
 	}
 	if !paused {
 		p.connectForWaiters()
-	} else if len(p.open) == 0 {
-		p.fail(p.last.Err, func(w *waiter[C]) bool { return !w.connecting })
+	} else if len(p.open)+len(p.attempts) == 0 {
+		p.fail(p.last.Err, func(*waiter[C]) bool { return true })
 	}
+	p.scheduleCheck()
 	for len(p.idle) > max(min(p.config.MaxIdle, p.config.Size-len(p.open)+len(p.idle)), 1) {
 		p.remove(p.idle[0])
 	}

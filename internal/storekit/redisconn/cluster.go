@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 
@@ -55,7 +54,7 @@ func (c *Cluster) Pool(addr string) *Pool {
 		template := goredis.NewClient(&o) // it fills in the defaults
 		p = NewOwnPool(template, c.refuseEviction)
 		_ = template.Close()
-		p.seeds, p.maxAge = c.seeds, max(capped(math.MaxInt64, o.ConnMaxLifetime), redialDelay)
+		p.seeds, p.maxAge = c.seeds, max(p.maxLifetime, redialDelay)
 		c.pools[addr] = p
 		if c.closed {
 			_ = p.Close()

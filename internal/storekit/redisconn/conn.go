@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/interlock-go/lock/internal/storekit/checkup"
+	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
 // conn is one connection of a Pool, with a go-redis client that speaks the protocol on it and
@@ -19,6 +20,8 @@ import (
 type conn struct {
 	raw     net.Conn
 	opened  time.Time
+	runID   string // of the server; "" if INFO does not tell
+	silence silence
 	client  *goredis.Client
 	socket  *socket
 	hooks   int       // how many of the user's hooks client has
@@ -39,7 +42,10 @@ type loginChecks struct {
 
 // login logs in on raw, with the user's callbacks, which may ignore ctx. If that fails, it closes raw.
 func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChecks) (*conn, error) {
-	c := &conn{raw: raw, opened: time.Now(), socket: newSocket(ctx, raw)}
+	c := &conn{raw: raw, opened: time.Now()}
+	c.socket = newSocket(ctx, raw, &c.silence)
+	c.socket.patient = isPatient(ctx)
+	defer func() { c.socket.patient = false }()
 	defer context.AfterFunc(ctx, c.interrupt)()
 	o.Dialer = c.socket.dial
 	onConnect := o.OnConnect
@@ -53,17 +59,20 @@ func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChe
 	}
 	c.client = goredis.NewClient(&o)
 	// go-redis logs in before its first command, even if the user may not run that command.
-	first := goredis.NewStringCmd(ctx, "ping")
-	if checks.eviction {
-		first = goredis.NewStringCmd(ctx, "info", "memory")
-	}
+	server := goredis.NewStringCmd(ctx, "info", "server")
+	memory := goredis.NewStringCmd(ctx, "info", "memory")
 	hello := goredis.NewMapStringInterfaceCmd(ctx, "hello")
 	script := goredis.NewCmd(ctx, "eval", "return 1", 0)
-	cmds := []goredis.Cmder{first}
+	cmds := []goredis.Cmder{server}
+	if checks.eviction {
+		cmds = append(cmds, memory)
+	}
 	if checks.serves {
 		cmds = append(cmds, hello, script)
 	}
 	switch err := c.pipeline(ctx, cmds); {
+	case c.socket.rejection != nil: // go-redis takes it for a server without HELLO
+		return c.unless(c.socket.rejection)
 	case !ready || c.socket.closed.Load() || isReply(err, "NOAUTH"):
 		return c.unless(cmp.Or(err, net.ErrClosed))
 	case checks.master && hello.Val()["role"] == "replica":
@@ -76,8 +85,9 @@ func login(ctx context.Context, raw net.Conn, o goredis.Options, checks loginChe
 			return c.unless(err)
 		}
 	}
+	c.runID = InfoField(server.Val(), "run_id")
 	c.used = time.Now()
-	return c.unless(CheckEviction(first.Val()))
+	return c.unless(CheckEviction(memory.Val()))
 }
 
 // unless returns c if err is nil, and otherwise closes it.
@@ -102,7 +112,7 @@ func (c *conn) resume(o goredis.Options) bool {
 		return false
 	}
 	_ = c.client.Close()
-	c.socket = newSocket(context.Background(), c.raw)
+	c.socket = newSocket(context.Background(), c.raw, &c.silence)
 	o.Dialer = c.socket.dial
 	o.OnConnect = nil
 	o.CredentialsProvider = nil
@@ -158,7 +168,13 @@ func (c *conn) isOpen() bool {
 	return TimedOut(err)
 }
 
-// interrupt ends any read or write. Unlike the other methods, it may be called while c is in use.
+// suspect is the Silent of the connpool.Pool. It is called while c is in use.
+func (c *conn) suspect(replaced bool) {
+	dialer.Avoid(c.raw)
+	c.silence.dead.Store(replaced)
+}
+
+// interrupt ends any read or write. It may be called while c is in use.
 func (c *conn) interrupt() { _ = c.raw.Close() }
 
 func (c *conn) close() {

@@ -41,8 +41,23 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 			}
 		}
 	}
-	if err != nil && !dialer.IsDialError(err) && !speaksTLS(err) {
-		err = fmt.Errorf("TLS handshake: %w", err)
+	switch {
+	case err == nil, dialer.IsDialError(err), speaksTLS(err):
+		return conn, err
+	case HungUp(err):
+		return nil, &closedAtOnceError{err}
 	}
-	return conn, err
+	return nil, fmt.Errorf("TLS handshake: %w", err)
+}
+
+// closedAtOnceError is a TLS handshake that the server has ended without a word. A full server cannot
+// send its reason, and one without TLS would not hang up. The text omits the cause, for which
+// package connhint would blame the port.
+type closedAtOnceError struct{ cause error }
+
+func (e *closedAtOnceError) Unwrap() error { return e.cause }
+
+func (*closedAtOnceError) Error() string {
+	return "the server closes new connections at once, as it does at its limit of connections (max number of clients): " +
+		"unless it is down behind a proxy, " + raiseMaxClients
 }

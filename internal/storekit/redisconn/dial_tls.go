@@ -63,6 +63,9 @@ func (a *Access) dialTLS(ctx context.Context, network, addr, serverName string, 
 	if err != nil {
 		return nil, err
 	}
+	if isPatient(ctx) {
+		timeout = connectTimeout
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	config := a.TLS.Clone()

@@ -151,8 +151,8 @@ func CrossSlot(ctx context.Context, client goredis.UniversalClient, prefix strin
 	return false, Explain(r.Err())
 }
 
-// DiagnoseHangUp returns the cause if err comes from a proxy that closes the connection on
-// commands that it does not know. Otherwise it returns err.
+// DiagnoseHangUp returns the cause if err comes from a full server, or from a proxy that closes the
+// connection on commands that it does not know. Otherwise it returns err.
 func DiagnoseHangUp(ctx context.Context, o *goredis.Options, err error) error {
 	if !HungUp(err) {
 		return err
@@ -172,7 +172,10 @@ func DiagnoseHangUp(ctx context.Context, o *goredis.Options, err error) error {
 		}
 		return replies.ReadString('\n')
 	}
-	if reply, _ := roundTrip("*1\r\n$4\r\nPING\r\n"); reply != "+PONG\r\n" && !strings.HasPrefix(reply, "-NOAUTH") {
+	switch reply, _ := roundTrip("*1\r\n$4\r\nPING\r\n"); {
+	case strings.HasPrefix(reply, "-"+maxClientsReply):
+		return Explain(errMaxClients)
+	case reply != "+PONG\r\n" && !strings.HasPrefix(reply, "-NOAUTH"):
 		return err
 	}
 	if _, helloErr := roundTrip("*2\r\n$5\r\nHELLO\r\n$1\r\n2\r\n"); !HungUp(helloErr) {

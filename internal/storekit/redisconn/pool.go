@@ -21,13 +21,15 @@ const (
 	// frozenAfter is how long the process must have stood still for its connections to be dropped:
 	// firewalls may have forgotten them.
 	frozenAfter = time.Minute
-	// suspectAfter is how long a connection that fails must have been without a reply for the
+	// suspectAfter is how long a connection that breaks must have been without a reply for the
 	// others to be replaced too. It is also the least time between two such replacements.
 	suspectAfter = 500 * time.Millisecond
 	// After maxFailures failed attempts to connect in a row, requests fail at once for
 	// redialDelay after each further one.
 	maxFailures = 8
 	redialDelay = 100 * time.Millisecond
+	// fewConnections serve a server that is not distant: one for each of driver.Traits.Calls.
+	fewConnections = 4
 )
 
 // Pool is a bounded set of connections to the server of a client, apart from the client's own.
@@ -42,13 +44,16 @@ type Pool struct {
 	conns   *connpool.Pool[*conn]
 	seeds   []string // of the Cluster, if the server is one of its nodes
 
-	refuseEviction      bool
-	size                int
-	maxAge, maxIdleTime time.Duration
-	ordinary            chan struct{} // semaphore for all but renewals, smaller than size by one
+	refuseEviction           bool
+	size                     int
+	maxAge                   time.Duration // see the constant
+	maxLifetime, maxIdleTime time.Duration // from the client's options
+	ordinary                 chan struct{} // semaphore for all but renewals, smaller than size by one
 
 	origin atomic.Pointer[dialer.Dialer] // of the connections
 	slow   atomic.Bool                   // the last connection took longer than slowConnect
+	probed atomic.Pointer[conn]          // the last connection, if it isWorthProbing
+	gaveUp atomic.Int64                  // by clock.Mono: when a Repeatable request was last given up
 
 	replaced time.Time // when refresh, which alone uses it, last replaced the connections
 
@@ -83,11 +88,15 @@ func NewOwnPool(client *goredis.Client, refuseEviction bool) *Pool {
 	p := &Pool{theirs: client, refuseEviction: refuseEviction, size: capped(max(o.PoolSize, 1), o.MaxActiveConns)}
 	p.hooks = func() []goredis.Hook { return nil }
 	p.maxIdleTime = capped(math.MaxInt64, o.ConnMaxIdleTime)
+	p.maxLifetime = capped(math.MaxInt64, o.ConnMaxLifetime)
 	p.maxAge = max(min(capped(maxAge, o.ConnMaxLifetime), p.maxIdleTime), redialDelay)
 	p.ordinary = make(chan struct{}, max(p.size-1, 1))
 	p.conns = connpool.New(connpool.Config[*conn]{
-		Connect: p.connect, Close: (*conn).close,
-		Size: p.size, Spare: 1, MaxIdle: capped(p.size, o.MaxIdleConns), Pause: redialDelay, MaxFailures: maxFailures,
+		Connect: p.connect, Close: (*conn).close, AsGood: p.isAsGood,
+		Silence: func(c *conn) time.Duration { return c.silence.length() }, Silent: (*conn).suspect,
+		Costly: func() bool { return p.probed.Load() != nil }, Probe: p.probe,
+		Size: p.size, Few: fewConnections, Spare: 1, MaxIdle: capped(p.size, o.MaxIdleConns),
+		Pause: redialDelay, MaxFailures: maxFailures,
 	})
 	o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns = 1, 0, 0, 0
 	p.dialer = newUserDialer(client.Options())
@@ -126,13 +135,20 @@ func (p *Pool) Send(ctx context.Context, requests ...*Request) { p.send(ctx, fal
 func (p *Pool) Renew(ctx context.Context, requests ...*Request) { p.send(ctx, true, requests) }
 
 func (p *Pool) send(ctx context.Context, renewal bool, requests []*Request) {
+	began := time.Now()
+	stale := false
 	err := p.do(ctx, renewal, func(ctx context.Context, c *conn) error {
+		c.socket.repeatable = requests[0].Repeatable && p.mayGiveUp()
 		send(ctx, c.client, sendMode{pipelined: len(requests) > 1, hookless: c.hooks == 0}, requests)
 		c.refused = cannotServe(requests[0].Err())
+		stale = p.isStale(c, began, requests[0].Err())
 		return nil
 	})
 	for _, r := range requests {
 		r.SetErr(cmp.Or(err, p.doubt(r.Err())))
+		if stale && r.Err() != nil {
+			r.SetErr(&staleError{r.Err()})
+		}
 	}
 }
 
@@ -157,7 +173,10 @@ func (p *Pool) do(ctx context.Context, renewal bool, f func(context.Context, *co
 	for hooks := p.hooks(); c.hooks < len(hooks); c.hooks++ {
 		c.client.AddHook(commandHook{hooks[c.hooks]})
 	}
-	if c.socket.ctx = ctx; c.hooks == 0 {
+	c.socket.ctx = ctx
+	c.socket.answered = false
+	c.socket.repeatable = false
+	if c.hooks == 0 {
 		return f(context.Background(), c) // saves the allocations of ctx.Done
 	}
 	return f(ctx, c)
@@ -202,12 +221,12 @@ func (p *Pool) wasFrozen(c *conn) bool {
 	return p.seeds == nil && time.Since(c.used) > frozenAfter && time.Since(p.conns.State().Last.Ended) > frozenAfter
 }
 
-// put takes c back, after its late replies if there are any. If c timed out or its server cannot
+// put takes c back, after its late replies if there are any. If c broke or its server cannot
 // serve, all connections are replaced, since each of them might cost a renewal too.
 func (p *Pool) put(c *conn) {
 	now, late, closed := time.Now(), c.socket.late, c.socket.closed.Load()
-	suspect := c.refused || (late || closed) && now.Sub(c.used) > suspectAfter
-	if c.refused || late && now.Sub(c.socket.sent) >= suspectAfter {
+	suspect := c.refused || closed && !late && now.Sub(c.used) > suspectAfter
+	if c.refused {
 		dialer.Avoid(c.raw)
 	}
 	c.used, c.refused = now, false

@@ -26,6 +26,9 @@ func (p *Pool) connect(ctx context.Context, replaces bool) (*conn, error) {
 	p.startRefresh()
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+	if p.probed.Load() != nil { // if it hangs, the connpool.Pool begins another
+		ctx = withPatience(ctx)
+	}
 	began := time.Now()
 	c, err := await.Call(ctx, func() (*conn, error) { // a callback may never return
 		return p.connectTo(ctx, p.options.Addr, replaces)
@@ -33,6 +36,11 @@ func (p *Pool) connect(ctx context.Context, replaces bool) (*conn, error) {
 	switch {
 	case err == nil:
 		p.slow.Store(time.Since(began) > slowConnect)
+		if p.isWorthProbing(c.raw) {
+			p.probed.Store(c)
+		} else {
+			p.probed.Store(nil)
+		}
 		return c, nil
 	case ctx.Err() != nil:
 		return nil, errConnectTimeout
@@ -97,15 +105,21 @@ func loginError(attempts []errclass.Attempt) error {
 // addrsOf returns all addresses of the name that raw was dialed by, if a Dialer chooses among them.
 // It notes that Dialer for doubt.
 func (p *Pool) addrsOf(raw net.Conn) []string {
-	d, name := dialer.Origin(raw)
-	if d == nil && p.dialer.direct.Load() {
-		d, name = p.dialer.Dialer, p.options.Addr
-	}
+	d, name := p.originOf(raw)
 	if d == nil {
 		return nil
 	}
 	p.origin.Store(d)
 	return d.Addrs(name)
+}
+
+// originOf is [dialer.Origin], also for a connection that a user's dial function has made by name.
+func (p *Pool) originOf(raw net.Conn) (*dialer.Dialer, string) {
+	d, name := dialer.Origin(raw)
+	if d == nil && p.dialer.direct.Load() {
+		return p.dialer.Dialer, p.options.Addr
+	}
+	return d, name
 }
 
 // doubt applies errclass.Doubt to a client's error, which otherwise stays as it is.

@@ -46,6 +46,9 @@ type Request struct {
 	*goredis.Cmd
 	// UserKeys says that the keys are the application's, so the client's hooks may rewrite them.
 	UserKeys bool
+	// Repeatable, on the first request of a pipeline, says that the sender repeats it after an error for
+	// which [WasStale] is true. A Pool then gives up on a silent connection as soon as a newer one works.
+	Repeatable bool
 
 	source any  // of the script
 	check  bool // see Check

@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/interlock-go/lock/internal/base/clock"
 )
 
 const (
@@ -30,14 +32,35 @@ type socket struct {
 	kernel   bool        // Conn has a send buffer
 
 	unsent            []byte // Read sends it
-	sent              time.Time
 	requests, replies respCounter
-	late              bool // Read has given up
-	offline           bool // see conn.resume
+	late              bool  // Read has given up
+	offline           bool  // see conn.resume
+	answered          bool  // a part of the reply to the current request has come
+	patient           bool  // deadline does not apply: see withPatience
+	repeatable        bool  // see Request.Repeatable
+	rejection         error // the server is full, and has said so in place of its first reply
+
+	silence *silence
 }
 
-func newSocket(ctx context.Context, raw net.Conn) *socket {
-	s := &socket{Conn: raw, ctx: ctx}
+// silence is what the Pool knows about a request while it is under way.
+type silence struct {
+	since atomic.Int64 // by clock.Mono: when a request was sent of whose reply nothing has come; or 0
+	dead  atomic.Bool  // a newer connection works
+}
+
+func (s *silence) begin() { s.since.Store(int64(max(clock.Mono(), 1))) }
+
+func (s *silence) length() time.Duration {
+	since := time.Duration(s.since.Load())
+	if since == 0 {
+		return 0
+	}
+	return clock.Mono() - since
+}
+
+func newSocket(ctx context.Context, raw net.Conn, silence *silence) *socket {
+	s := &socket{Conn: raw, ctx: ctx, silence: silence}
 	switch raw.LocalAddr().(type) {
 	case *net.TCPAddr, *net.UnixAddr:
 		s.kernel = true
@@ -59,10 +82,11 @@ func (s *socket) Write(p []byte) (int, error) {
 func (s *socket) flush() error {
 	data := s.unsent
 	s.requests.scan(data)
-	s.sent = time.Now()
+	s.silence.dead.Store(false)
+	s.silence.begin()
 	if s.kernel && len(data) <= directWrite {
 		s.unsent = data[:0]
-		if err := s.Conn.SetWriteDeadline(s.sent.Add(directWriteTimeout)); err != nil {
+		if err := s.Conn.SetWriteDeadline(time.Now().Add(directWriteTimeout)); err != nil {
 			return err
 		}
 		_, err := s.Conn.Write(data)
@@ -91,7 +115,7 @@ func (s *socket) Read(p []byte) (int, error) {
 	}
 	for {
 		next := time.Now().Add(ctxPoll)
-		last := !s.deadline.IsZero() && s.deadline.Before(next)
+		last := !s.patient && !s.deadline.IsZero() && s.deadline.Before(next)
 		if last {
 			next = s.deadline
 		}
@@ -99,17 +123,31 @@ func (s *socket) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		n, err := s.Conn.Read(p)
-		s.replies.scan(p[:n])
+		s.received(p[:n])
+		givesUp := s.repeatable && !s.answered && s.silence.dead.Load()
 		switch {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return n, err
 		case n > 0:
 			return n, nil
-		case last || s.ctx.Err() != nil:
+		case last || givesUp || s.ctx.Err() != nil:
 			s.late = true
 			return 0, err
 		}
 	}
+}
+
+// received notes data from the server.
+func (s *socket) received(data []byte) {
+	if len(data) == 0 {
+		return
+	}
+	if s.replies.messages == 0 && bytes.HasPrefix(data, []byte("-"+maxClientsReply)) {
+		s.rejection = errMaxClients
+	}
+	s.replies.scan(data)
+	s.answered = true
+	s.silence.since.Store(0)
 }
 
 // answerOffline answers like a server that predates HELLO.
@@ -127,9 +165,12 @@ func (s *socket) answerOffline(p []byte) int {
 func (s *socket) drain() bool {
 	err, buffer := s.Conn.SetReadDeadline(time.Time{}), make([]byte, 4<<10)
 	for err == nil && s.replies.messages < s.requests.messages && !s.replies.invalid {
+		if s.silence.length() == 0 {
+			s.silence.begin()
+		}
 		var n int
 		n, err = s.Conn.Read(buffer)
-		s.replies.scan(buffer[:n])
+		s.received(buffer[:n])
 	}
 	return err == nil && s.replies.messages == s.requests.messages && s.requests.isWhole() && s.replies.isWhole()
 }
