@@ -77,6 +77,41 @@ func TestLoop_ThreeProcessesThroughAKillAndAnOutage_EachPeriodRunsOnce(t *testin
 	}
 }
 
+// crash runs a job that kills its process. Its period outlasts the test.
+func (i instance) crash(ctx context.Context) error {
+	return once.Loop(ctx, i.locker, "crash", once.Every(1000*24*time.Hour), func(context.Context, once.Run) error {
+		return syscall.Kill(os.Getpid(), syscall.SIGKILL)
+	})
+}
+
+func TestLoop_JobKillsItsProcess_RestartsShareThePauses(t *testing.T) {
+	t.Parallel()
+	const crashes, pauses = 4, (2 + 6 + 18) * time.Second
+	for _, store := range []string{"file", "redis", "etcd", "zookeeper", "postgres+table"} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			d := deploy(t, stores[store], catalog.Options{Tuned: true})
+			w := newWorkspace(t, catalog.WithQuery(d.URL, "ttl=4s"))
+			began, crashed := time.Now(), 0
+			hosts := replicate(3, "host", func(name string) *process { return w.service("crash", name) })
+			await(t, "the crashes", func() bool {
+				for i, p := range hosts {
+					if p.ended() {
+						p.exits(killedBy(syscall.SIGKILL))
+						crashed++
+						t.Logf("crash %d after %v", crashed, time.Since(began))
+						hosts[i] = w.service("crash", "restarted")
+					}
+				}
+				return crashed >= crashes
+			})
+			if took := time.Since(began); took < pauses {
+				t.Errorf("%d crashes in %v, want at least %v", crashed, took, pauses)
+			}
+		})
+	}
+}
+
 // loopRun returns who ran which period.
 func loopRun(t *testing.T, e entry) (host int, period time.Time) {
 	name, seconds, _ := strings.Cut(e.job, "@")

@@ -30,6 +30,7 @@ var services = map[string]func(instance, context.Context) error{
 	"lead":    instance.lead,
 	"pool":    instance.pool,
 	"loop":    instance.loop,
+	"crash":   instance.crash,
 }
 
 type instance struct {
