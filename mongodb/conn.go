@@ -190,8 +190,8 @@ func (c *conn) firstCall(ctx context.Context, call func(context.Context) (bson.R
 	return reply, err
 }
 
-// checkSilence follows a timeout. It replaces the connections only if a ping gets no answer
-// either: the call may have waited for one document, or for a majority.
+// checkSilence follows a timeout. It replaces the connections only if neither a ping nor a command
+// is answered meanwhile: the call may have waited for one document, for a majority, or for a slow server.
 func (c *conn) checkSilence() {
 	if c.dialer == nil || c.pinging.Swap(true) {
 		return
@@ -200,7 +200,8 @@ func (c *conn) checkSilence() {
 		defer c.pinging.Store(false)
 		ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
 		defer cancel()
-		if mongo.IsTimeout(c.client.Ping(ctx, readpref.Primary())) {
+		answers := c.answers.Load()
+		if mongo.IsTimeout(c.client.Ping(ctx, readpref.Primary())) && c.answers.Load() == answers {
 			c.dialer.Replace("")
 			c.CheckConns() // the new connection of Replace may be dead too
 		}

@@ -83,9 +83,15 @@ func (t *termination) tryFormerServer() (freed bool, err error) {
 // tryCurrentServer asks the server that new connections reach.
 func (t *termination) tryCurrentServer() (freed bool, err error) {
 	st := t.dead.st
-	ctx, cancel := context.WithTimeout(st.life, requestTimeout)
+	timeout := pgconnect.MaxLogin // the only server may be slow, and its silence ends a login sooner
+	if len(st.connector.Addrs()) > 1 {
+		timeout = requestTimeout
+	}
+	ctx, cancel := context.WithTimeout(st.life, timeout)
 	defer cancel()
 	err = st.withQuerier(ctx, t.dead.ttl, func(c querier) error {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
 		freed, err = t.tryOn(ctx, c)
 		return err
 	})

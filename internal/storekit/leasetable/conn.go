@@ -17,7 +17,7 @@ const AddressTimeout = 3 * time.Second
 
 // Source is where a store gets its connections.
 type Source struct {
-	// Connect makes a connection. It sets its own time limit: ctx ends only with the store.
+	// Connect makes a connection. It sets its own time limit: ctx ends with the store, or in favor of a later attempt.
 	Connect func(ctx context.Context) (Conn, error)
 	// OpenError classifies the error of the first Connect.
 	OpenError func(error) error

@@ -152,10 +152,14 @@ func (p *pool) get(ctx context.Context) (*member, error) {
 	return nil, ctx.Err()
 }
 
+// answerTimeout is pingTimeout, or longer while the server is slow.
+func (p *pool) answerTimeout() time.Duration {
+	return min(max(pingTimeout, 2*time.Duration(p.lastPing.Load())), maxPingTimeout)
+}
+
 // ping reports whether a connection answers in time. If not, it disposes of it.
 func (p *pool) ping(m *member) bool {
-	timeout := min(max(pingTimeout, 2*time.Duration(p.lastPing.Load())), maxPingTimeout)
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), p.answerTimeout())
 	defer cancel()
 	answered := make(chan bool)
 	go func() {

@@ -3,6 +3,7 @@ package leasetable
 import (
 	"context"
 
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/base/outlive"
 )
 
@@ -18,8 +19,11 @@ type graceConn struct {
 // run calls statement with a context that only the pool ends, and only after ctx has ended.
 func (c graceConn) run(ctx context.Context, statement func(context.Context) error) error {
 	abandoned := make(chan struct{})
-	detached, finish := outlive.Context(ctx, func(_ context.Context, cancel context.CancelFunc) {
+	detached, finish := outlive.Context(ctx, func(running context.Context, cancel context.CancelFunc) {
 		defer close(abandoned)
+		if wait := c.pool.answerTimeout(); wait > pingTimeout && !backoff.Sleep(running, wait) {
+			return // a slow server has answered after all, and is spared a login
+		}
 		c.pool.distrust(c.member)
 		c.pool.own.Abandon(c.member, func() {
 			c.member.interrupted.Store(true)

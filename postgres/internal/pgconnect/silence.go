@@ -13,8 +13,8 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
-// maxLogin limits a login that the server keeps answering.
-const maxLogin = 30 * time.Second
+// MaxLogin limits a login that the server keeps answering.
+const MaxLogin = 30 * time.Second
 
 // untilSilent returns a ctx for a login with config, which times out once the server has sent nothing for
 // addressTimeout. A limit on the whole login would make a slow server begin one after another.
@@ -28,7 +28,7 @@ func untilSilent(ctx context.Context, config *pgconn.Config) (context.Context, c
 		}
 		return conn, err
 	}
-	ctx, stop := context.WithTimeout(ctx, maxLogin)
+	ctx, stop := context.WithTimeout(ctx, MaxLogin)
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for left := addressTimeout; left > 0 && backoff.Sleep(ctx, left); {
