@@ -191,7 +191,10 @@ func TestPipeline_SessionEnds(t *testing.T) {
 	p.proxy.Cut()
 	p.proxy.SetMode(faultproxy.Pass)
 	for i, c := range p.claims {
-		if err := receive(t, p.results[i]); !errors.Is(err, driver.ErrUnavailable) {
+		err := receive(t, p.results[i]) // a try is repeated if the session's locks are freed in time
+		if cs, _ := c.Data.(*claimState); err == nil && cs.s == p.s {
+			t.Errorf("%s was granted on the session that has ended", c.Name)
+		} else if err != nil && !errors.Is(err, driver.ErrUnavailable) {
 			t.Errorf("%s: %v, want %v", c.Name, err, driver.ErrUnavailable)
 		}
 		within(t, 15*time.Second, "the claim is gone", func() bool { return c.Free(t.Context()) == nil })
