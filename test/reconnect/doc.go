@@ -1,2 +1,3 @@
-// Package reconnect tests, on real servers, when a failed connection makes a Locker give up.
+// Package reconnect tests, on real servers, how a Locker opens and replaces its connections, and when a
+// failed one makes it give up.
 package reconnect
