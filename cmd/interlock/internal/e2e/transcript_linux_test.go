@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 )
 
@@ -17,7 +18,8 @@ var update = flag.Bool("update", false, "write what the tests generate into the 
 // record returns what the terminal shows up to the text, and with it.
 func (s *shell) record(until string) string {
 	s.t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(time.Millisecond) {
+	const timeout = lock.DefaultTTL + waitTimeout // break waits for an expiry
+	for deadline := time.Now().Add(timeout); ; time.Sleep(time.Millisecond) {
 		s.mu.Lock()
 		before, after, ok := strings.Cut(s.seen, until)
 		if ok {
@@ -29,37 +31,41 @@ func (s *shell) record(until string) string {
 			return strings.ReplaceAll(before+until, "\r\n", "\n")
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("waited %v for the terminal to show %q; it shows %q", waitTimeout, until, seen)
+			s.t.Fatalf("waited %v for the terminal to show %q; it shows %q", timeout, until, seen)
 		}
 	}
 }
 
-// TestSession is the session in docs/production.md: a job hangs, status shows it, break
-// frees its lock, and the holder is told.
-func TestSession(t *testing.T) {
+// TestSession_Long is the session in docs/production.md, with the default TTL: a Go program hangs and
+// ignores its ctx, list shows it, and break frees its lock.
+func TestSession_Long(t *testing.T) {
 	t.Setenv("LOCK_URL", testserver.NeedRedis(t, testserver.RedisOptions{}).URL()+"?prefix="+filepath.Base(t.TempDir())+t.Name()+":")
 	t.Setenv("PATH", filepath.Dir(program)+":"+os.Getenv("PATH"))
-	web1, web2, you := newShell(t), newShell(t), newShell(t)
-	for _, s := range []*shell{web1, web2, you} {
+	web2, web3, you := newShell(t), newShell(t), newShell(t)
+	for _, s := range []*shell{web2, web3, you} {
 		s.expect(prompt)
 	}
-	web1.typed("interlock run --owner web-1 --ttl 6s nightly -- sh -c 'echo the job begins; sleep 1000'\n")
-	web1.expect("the job begins")
-	web2.typed("interlock run --owner web-2 --ttl 3s --wait 1h nightly -- sh -c 'echo the job of web-2 runs; sleep 5'\n")
-	second := web2.record(" ago\r\n")
+	if _, err := rival(t, os.Getenv("LOCK_URL")).Acquire(t.Context(), "nightly", lock.Owner("web-1")); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(12 * time.Second) // the page shows these times
+	web2.typed("interlock run --owner web-2 --wait 1h nightly -- sh -c 'echo the job of web-2 runs; sleep 5'\n")
+	second := "interlock: " + web2.recordAfter("interlock: ", "\r\n")
+	web3.typed("interlock run --owner web-3 backup -- sh -c 'echo the backup begins; sleep 1000'\n")
+	web3.expect("the backup begins")
+	time.Sleep(2 * time.Second)
 
-	page := "On `web-1` the nightly job hangs, and `web-2` waits:\n\n```text\nweb-2$ interlock run --wait 1h nightly -- ./report.sh\n" + strings.TrimLeft(second, "\n") + "```\n\nYou, from anywhere:\n\n```text\n"
+	page := "On `web-1` a Go program hangs in the nightly job and ignores its `ctx`, and `web-2` waits:\n\n```text\nweb-2$ interlock run --wait 1h nightly -- ./report.sh\n" + second + "```\n\nYou, from anywhere:\n\n```text\n"
 	enter := func(command string) {
 		you.typed(command + "\n")
 		page += "$ " + command + "\n"
 	}
-	enter("interlock status nightly")
+	enter("interlock list")
 	page += strings.TrimSuffix(you.record(prompt), prompt)
 	enter("interlock break nightly")
 	page += you.record("[y/N] ")
 	you.typed("y\n")
-	page += "y\n" + strings.TrimSuffix(you.record(prompt), prompt) + "```\n\nAnd on `web-1`:\n\n```text\n"
-	page += "interlock: " + strings.TrimSuffix(web1.recordAfter("interlock: ", prompt), prompt) + "```\n"
+	page += "y\n" + strings.TrimSuffix(you.record(prompt), prompt) + "```\n"
 	web2.expect("the job of web-2 runs")
 
 	path := "../../../../docs/production.md"
