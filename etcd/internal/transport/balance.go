@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -45,7 +46,9 @@ func (c *connector) invoke(ctx context.Context, method string, req, reply any, _
 		}
 		var server peer.Peer
 		token, before := c.logins.current(), c.answers.Load()
+		s.asked.CompareAndSwap(nil, new(time.Now()))
 		err = s.Invoke(withToken(ctx, token), method, req, reply, append(slices.Clip(opts), grpc.WaitForReady(false), grpc.Peer(&server))...)
+		s.asked.Store(nil)
 		switch code := status.Code(err); {
 		case err == nil:
 			s.answered.Store(c.answers.Add(1))
@@ -129,12 +132,9 @@ func policyOf(opts []grpc.CallOption) waitPolicy {
 func (c *connector) pick(ctx context.Context, policy waitPolicy) (*serverConn, error) {
 	for {
 		c.mu.Lock()
-		for range c.routes {
-			c.turn = (c.turn + 1) % len(c.routes)
-			if s := c.routes[c.turn].conn; s != nil {
-				c.mu.Unlock()
-				return s, nil
-			}
+		if s := c.nextLocked(); s != nil {
+			c.mu.Unlock()
+			return s, nil
 		}
 		changed, err := c.changed, c.failureLocked(policy)
 		c.mu.Unlock()
@@ -147,6 +147,19 @@ func (c *connector) pick(ctx context.Context, policy waitPolicy) (*serverConn, e
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
 	}
+}
+
+// nextLocked returns the next connection, or nil. It skips a server that is late, unless all are.
+func (c *connector) nextLocked() *serverConn {
+	for _, takesLate := range []bool{false, true} {
+		for range c.routes {
+			c.turn = (c.turn + 1) % len(c.routes)
+			if s := c.routes[c.turn].conn; s != nil && (takesLate || !s.isLate()) {
+				return s
+			}
+		}
+	}
+	return nil
 }
 
 // failureLocked returns the error of pick while there is no connection, or nil to wait.

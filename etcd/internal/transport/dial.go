@@ -27,12 +27,13 @@ const dialTimeout = 5 * time.Second
 type serverConn struct {
 	*grpc.ClientConn
 	addr     string
-	token    string                   // that the server accepts; empty if it has no authentication
-	offered  string                   // the token that was current before
-	socket   atomic.Pointer[net.Conn] // nil unless the server has accepted the connection
-	answered atomic.Uint64            // connector.answers at its last answer
-	keep     func() bool              // lets it outlive the ctx of dial; false if that has ended
-	retire   context.CancelFunc       // set while a route has it
+	token    string                    // that the server accepts; empty if it has no authentication
+	offered  string                    // the token that was current before
+	socket   atomic.Pointer[net.Conn]  // nil unless the server has accepted the connection
+	answered atomic.Uint64             // connector.answers at its last answer
+	asked    atomic.Pointer[time.Time] // when the first request since its last answer was sent, or nil
+	keep     func() bool               // lets it outlive the ctx of dial; false if that has ended
+	retire   context.CancelFunc        // set while a route has it
 }
 
 // dial connects to addr, which is endpoint or one of its addresses. If that fails, the first
@@ -89,6 +90,12 @@ func (c *connector) dialRoute(ctx context.Context, r *route) (*serverConn, error
 }
 
 func (s *serverConn) close() { _ = s.Close() }
+
+// isLate reports whether the server has answered nothing for longer than a request usually takes.
+func (s *serverConn) isLate() bool {
+	asked := s.asked.Load()
+	return asked != nil && time.Since(*asked) >= minHedgeDelay
+}
 
 // avoid puts the server's address last among those of its name.
 func (s *serverConn) avoid() {
