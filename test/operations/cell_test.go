@@ -236,7 +236,7 @@ func (c *Cell) observations(outcome Outcome) []observation {
 // judge compares what was observed with what is declared.
 func (c *Cell) judge() {
 	complete := !c.Failed()
-	for _, outcome := range []Outcome{TwoHolders, TokensFall, LocksLost, Refused, NoNewLocks, LateLocks, OldAddress, PeriodsRepeat} {
+	for _, outcome := range []Outcome{TwoHolders, TokensFall, LocksLost, Refused, NoNewLocks, LateLocks, OldAddress, PeriodsRepeat, OthersSuffer} {
 		seen := c.observations(outcome)
 		e, isDeclared := c.exception(outcome)
 		if isDeclared && !e.Maybe && len(seen) == 0 && complete {

@@ -28,6 +28,8 @@ const (
 	CannotServe     Operation = "cannot-serve"
 	NewMember       Operation = "new-member"
 	Resharding      Operation = "resharding"
+	StuckHolder     Operation = "stuck-holder"
+	SickReplica     Operation = "sick-replica"
 	Stall           Operation = "stall"
 	DNSOutage       Operation = "dns-outage"
 	NameMoves       Operation = "name-moves"
@@ -60,6 +62,10 @@ var groups = []struct {
 		{SilentMember, "Each member in turn stops answering. A server that has no substitute does so for 12 s."},
 		{CannotServe, "A member answers, but cannot serve."},
 		{StoreFull, "The store reaches its limit of memory or space."},
+	}},
+	{"One sick part, beside orders for other names", []description{
+		{StuckHolder, "A holder keeps one article, which a third of the orders want."},
+		{SickReplica, "A replica crashes and returns, or a follower or one server of Redlock stops answering. With *shard*, one master of a Cluster does so for 12 s."},
 	}},
 	{"The network", []description{
 		{Stall, "Nothing passes between the clients and the servers for 12 s, and then it all arrives."},
@@ -101,6 +107,8 @@ const (
 	Refused Outcome = "refused"
 	// OldAddress means that a connection stays in use after its host name has moved.
 	OldAddress Outcome = "old address used"
+	// OthersSuffer means that too many of the unrelated orders of [Cell.BesideOrders] fail.
+	OthersSuffer Outcome = "unrelated orders fail"
 	// PeriodsRepeat means that package once runs a period that has succeeded.
 	PeriodsRepeat Outcome = "a period repeats"
 )

@@ -19,6 +19,8 @@ var sampled = []string{
 	"zookeeper/silent",
 	"redlock/cannot-serve",
 	"redis/full",
+	"etcd/stuck-holder",
+	"redis-cluster/sick-replica-shard",
 	"redis/stall@tls@latency@many-locks@short-deadlines@no-connections",
 	"zookeeper/dns-outage",
 	"redlock/name-moves",

@@ -21,7 +21,7 @@ const minStall = 2 * time.Second
 func (r result) mayRunAgain() bool {
 	hasOtherProblem := slices.ContainsFunc(r.problems, func(problem string) bool {
 		outcome, _, _ := strings.Cut(problem, ": ")
-		return !slices.Contains([]Outcome{LocksLost, NoNewLocks, LateLocks}, Outcome(outcome))
+		return !slices.Contains([]Outcome{LocksLost, NoNewLocks, LateLocks, OthersSuffer}, Outcome(outcome))
 	})
 	return len(r.problems) > 0 && !hasOtherProblem && r.stall >= minStall
 }

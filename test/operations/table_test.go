@@ -136,8 +136,10 @@ func tableBegin(c *Cell, statement string) *sql.Tx {
 func tableDeleteWithoutCommit(c *Cell) {
 	c.Hold(tableEditedLock)
 	tx := tableBegin(c, "DELETE FROM interlock_lease WHERE name = '"+lease.Key("", tableEditedLock)+"'")
-	c.AwaitRenewals()
-	c.CheckNewLocks()
+	c.BesideOrders([]string{tableEditedLock}, func() {
+		c.AwaitRenewals()
+		c.CheckNewLocks()
+	})
 	c.Must(tx.Rollback())
 }
 
