@@ -132,7 +132,7 @@ func TestHedge_SlowServer_GetsOneLogin(t *testing.T) {
 		"an older connection is answered": func(t *testing.T, s *echoServer) {
 			older, _ := s.connect(t)
 			s.delay.Store(int64(minHedgeDelay / 2))
-			go echo(older) //nolint:errcheck // the number of dials shows it
+			go echo(older)
 			time.Sleep(time.Millisecond)
 			s.delay.Store(int64(slow))
 		},

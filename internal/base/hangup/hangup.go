@@ -1,4 +1,5 @@
-package fault
+// Package hangup recognizes the errors of a connection that its peer has closed.
+package hangup
 
 import (
 	"errors"
@@ -6,9 +7,9 @@ import (
 	"net"
 )
 
-// IsHangUp reports whether err says that the peer has closed or reset a connection. Servers and
+// Is reports whether err says that the peer has closed or reset a connection. Servers and
 // proxies do that to idle connections, so a new connection may well work.
-func IsHangUp(err error) bool {
+func Is(err error) bool {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return true
 	}
