@@ -42,6 +42,36 @@ func TestSpread_WorkFails_OnlyItsNameRestarts(t *testing.T) {
 	})
 }
 
+// A peer's search holds a free name for a moment. A process whose other work has just failed too would
+// not take the name back, if it had lost it then.
+func TestSpread_NameIsHeldBrieflyBetweenTwoCalls_WorkerKeepsIt(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		fail := map[string]chan error{"shard-0": make(chan error), "shard-1": make(chan error)}
+		g.work = func(ctx context.Context, _ *member, name string) error {
+			select {
+			case err := <-fail[name]:
+				return err
+			case <-ctx.Done():
+				return nil
+			}
+		}
+		g.start(1, shards(2))
+		peer := open(t, g.store)
+		_, err := peer.TryAcquire(t.Context(), "shards/members/_freed", lock.Shared())
+		expect.OK(t, err)
+		time.Sleep(time.Minute)
+		for _, name := range []string{"shard-0", "shard-0", "shard-1"} {
+			fail[name] <- errDatabase
+		}
+		expect.OK(t, lock.Do(t.Context(), peer, "shard-1", func(context.Context, *lock.Handle) error {
+			time.Sleep(5 * time.Millisecond)
+			return nil
+		}))
+		g.expectEven("the search", time.Second, 2, 3)
+	})
+}
+
 func TestSpread_WorkReturnsNil_NamesStayAndNothingIsLogged(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
