@@ -77,8 +77,12 @@ func (c cluster) records(t *testing.T) {
 
 	// This is what a sweep would delete in the year 9000.
 	page, _, err := s.leases.page(bounded(t), labelPrefix+"="+prefixLabel(key)+","+labelKeepUntil+"<221845392000", "")
-	if last, lastErr := jobrun.Last(bounded(t), l, name); err != nil || len(page.Items) > 0 || !last.Equal(period) {
-		t.Errorf("the record is %v (%v), and a sweep finds %v (%v)", last, lastErr, page.Items, err)
+	must(t, err)
+	if len(page.Items) == 1 && page.Items[0].Name != leaseName(key) {
+		page.Items = nil // the removed record of the job's attempts
+	}
+	if last, err := jobrun.Last(bounded(t), l, name); len(page.Items) > 0 || !last.Equal(period) {
+		t.Errorf("the record is %v (%v), and a sweep finds %v", last, err, page.Items)
 	}
 }
 
