@@ -120,7 +120,7 @@ func (p *Pool[C]) isPaused() bool {
 	}
 	failedQuickly := p.last.Ended.Sub(p.last.Began) < retryAfter
 	keepsFailing := p.config.MaxFailures > 0 && p.failures >= p.config.MaxFailures
-	return len(p.open) > 0 || failedQuickly && keepsFailing
+	return failedQuickly && (len(p.open) > 0 || keepsFailing)
 }
 
 // connectForWaiters begins the attempts that would serve a waiter sooner.
