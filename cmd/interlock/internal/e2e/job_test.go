@@ -164,19 +164,13 @@ func TestShortWaitMakesOneAttempt(t *testing.T) {
 func TestMaxHold_WaitForSecondLock_DoesNotCount_Long(t *testing.T) {
 	t.Parallel()
 	url := fileURL(t)
-	l := rival(t, url)
-	h := take(t, l, "z")
-	p := start(t, url, daily(firstDay, "cat", "--lock=z", "--wait=5m", "--max-hold=5s")...)
-	poll(t, "the job has its own lock", func() bool {
-		all, _ := lock.Inspect(t.Context(), l, "n")
-		return isHeld(all)
-	})
+	h := take(t, rival(t, url), "z")
+	p := startLogged(t, url, daily(firstDay, "cat", "--lock=z", "--wait=5m", "--max-hold=5s")...)
+	p.says("waiting for z")
 	time.Sleep(2 * supervise.MaxKillGrace) // what the Locker allows beyond --max-hold
 	if err := h.Release(expect.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	p.mustEnd(exitcode.Lost)
-	if !strings.Contains(p.errors(), "exceeded --max-hold 5s") {
-		t.Errorf("standard error: %s", p.errors())
-	}
+	p.says("exceeded --max-hold 5s")
 }
