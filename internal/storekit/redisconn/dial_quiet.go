@@ -14,7 +14,7 @@ func quietDial(dial dialer.DialFunc) dialer.DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
-			return failedConn{&connectError{err}}, nil // go-redis removes one wrapper from an error of its login
+			return failedConn{&connectError{err}}, nil //nolint:nilerr // go-redis removes one wrapper from an error of its login
 		}
 		return conn, nil
 	}
