@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
 var update = flag.Bool("update", false, "write what the tests generate into the pages")
@@ -45,7 +46,7 @@ func TestSession_Long(t *testing.T) {
 	for _, s := range []*shell{web2, web3, you} {
 		s.expect(prompt)
 	}
-	if _, err := rival(t, os.Getenv("LOCK_URL")).Acquire(t.Context(), "nightly", lock.Owner("web-1")); err != nil {
+	if _, err := rival(t, os.Getenv("LOCK_URL")).Acquire(expect.Context(t), "nightly", lock.Owner("web-1")); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(12 * time.Second) // the page shows these times
