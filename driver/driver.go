@@ -203,7 +203,7 @@ type Answer struct {
 	// Holder is the holder's label, with Queued and Held, if it is known.
 	Holder string
 
-	// HeldFor is how long that holder had had the lock at about Claim.Sent, without its wait, or 0 if
+	// HeldFor is how long that holder had held the lock at about Claim.Sent, without its wait, or 0 if
 	// that is not known.
 	HeldFor time.Duration
 
