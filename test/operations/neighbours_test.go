@@ -65,7 +65,7 @@ func article(i int) string { return fmt.Sprintf("article-%02d", i) }
 // keepOneArticle holds an article that most carts would wait for with earlier ones.
 func keepOneArticle(c *Cell) {
 	stuck := article(articles - 2)
-	h, err := c.Open(c.Store.URL).Acquire(c.Bounded(), stuck)
+	h, err := c.Holder.Acquire(c.Bounded(), stuck)
 	c.Must(err)
 	c.BesideOrders([]string{stuck}, func() { time.Sleep(shortOutage) })
 	c.Must(h.Release(c.Bounded()))

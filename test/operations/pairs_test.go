@@ -32,12 +32,12 @@ func init() {
 		"postgres-table/switchover", "etcd-cluster/new-member", "redis-cluster/resharding", "redis-sentinel/failover",
 		"zookeeper-cluster/silent", "redlock/cannot-serve", "etcd/full", "zookeeper/dns-outage", "redis/name-moves",
 		"postgres/no-connections-limit", "redis/new-password", "etcd/token-expires-jwt", "mariadb-table/open-transaction",
-		"postgres-table/migration", "mysql/stall", "mongodb/stall")
+		"postgres-table/migration", "mysql/stall", "mongodb/stall", "etcd/stuck-holder", "redlock/sick-replica")
 	combine(refused,
 		"etcd-cluster/switchover", "postgres/new-member", "redis-cluster/resharding", "mariadb-table/failover",
 		"redlock/silent", "postgres-table/cannot-serve", "redis/full", "etcd/dns-outage", "zookeeper/name-moves",
 		"mysql/no-connections-limit", "zookeeper/new-password", "etcd/token-expires", "postgres-table/open-transaction",
-		"postgres/migration")
+		"postgres/migration", "redis/stuck-holder", "etcd-cluster/sick-replica")
 	combine([]Condition{TLSRequired, Latency, ManyLocks}, "kubernetes/stall", "s3/stall")
 	combine([]Condition{ShortDeadlines, ConnectionsRefused}, "mysql/stall", "mariadb-table/stall", "mongodb/stall", "kubernetes/stall", "s3/stall")
 	combine([]Condition{ManyLocks, ShortDeadlines}, "file/full")
