@@ -8,6 +8,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/redis/internal/replicas"
 )
@@ -88,7 +89,7 @@ func (s *store) checkWait(ctx context.Context, master goredis.UniversalClient, f
 		return 0, errNoWait(err)
 	case err == nil || redisconn.TimedOut(err):
 		return confirmed, nil
-	case redisconn.HungUp(err), redisconn.Answered(err) && !redisconn.Unsent(err):
+	case hangup.Is(err), redisconn.Answered(err) && !redisconn.Unsent(err):
 		return -1, nil
 	}
 	return expected, nil // the first lock finds out

@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 )
 
@@ -44,7 +45,7 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 	switch {
 	case err == nil, dialer.IsDialError(err), speaksTLS(err):
 		return conn, err
-	case HungUp(err):
+	case hangup.Is(err):
 		return nil, &closedAtOnceError{err}
 	}
 	return nil, fmt.Errorf("TLS handshake: %w", err)
