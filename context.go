@@ -45,16 +45,7 @@ func (h *Handle) Join(ctx context.Context) (context.Context, context.CancelFunc)
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	hctx := h.Context()
-	joined, cancel := context.WithCancelCause(&lockContext{Context: ctx, h: h})
-	stop := context.AfterFunc(hctx, func() { cancel(context.Cause(hctx)) })
-	if hctx.Err() != nil {
-		cancel(context.Cause(hctx)) // before Join returns: AfterFunc uses another goroutine
-	}
-	return joined, func() {
-		stop()
-		cancel(context.Canceled)
-	}
+	return Handles{h}.join(&lockContext{Context: ctx, h: h})
 }
 
 // Join returns a Context that ends with ctx or with the first lock that ends; see
@@ -66,40 +57,28 @@ func (hs Handles) Join(ctx context.Context) (context.Context, context.CancelFunc
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	joined := joinLocks(&lockContext{Context: ctx, h: hs[len(hs)-1], others: slices.Clone(hs[:len(hs)-1])})
-	for _, h := range hs {
-		joined.add(h)
+	// One Context serves all locks. A chain of Handle.Join would make each look-up of a value pass all of them.
+	return hs.join(&lockContext{Context: ctx, h: hs[len(hs)-1], others: slices.Clone(hs[:len(hs)-1])})
+}
+
+// join returns a Context that ends with parent or with any of the locks.
+func (hs Handles) join(parent context.Context) (context.Context, context.CancelFunc) {
+	joined, cancel := context.WithCancelCause(parent)
+	stops := make([]func() bool, len(hs))
+	for i, h := range hs {
+		held := h.Context()
+		end := func() { cancel(context.Cause(held)) }
+		stops[i] = context.AfterFunc(held, end)
+		if held.Err() != nil {
+			end() // before Join returns: AfterFunc uses another goroutine
+		}
 	}
-	return joined.ctx, joined.close
-}
-
-// joinedLocks has a Context that ends with any of its locks. A chain of [Handle.Join] would make
-// each look-up of a value pass all of them.
-type joinedLocks struct {
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	stops  []func() bool
-}
-
-func joinLocks(parent context.Context) *joinedLocks {
-	ctx, cancel := context.WithCancelCause(parent)
-	return &joinedLocks{ctx: ctx, cancel: cancel}
-}
-
-func (j *joinedLocks) add(h *Handle) {
-	held := h.Context()
-	end := func() { j.cancel(context.Cause(held)) }
-	j.stops = append(j.stops, context.AfterFunc(held, end))
-	if held.Err() != nil {
-		end() // at once: AfterFunc uses another goroutine
+	return joined, func() {
+		for _, stop := range stops {
+			stop()
+		}
+		cancel(context.Canceled)
 	}
-}
-
-func (j *joinedLocks) close() {
-	for _, stop := range j.stops {
-		stop()
-	}
-	j.cancel(context.Canceled)
 }
 
 // lockContext adds a lock, or several that were joined, to the values of a Context.
