@@ -55,12 +55,15 @@ func testDeadConnections(t *testing.T, s catalog.Setup) {
 	for _, lasts := range []time.Duration{6500 * time.Millisecond, 8 * time.Second, 10300 * time.Millisecond} { // longer than a request's timeout
 		outages = append(outages, outage{lasts: lasts}, outage{lasts: lasts, waits: true}, outage{lasts: lasts, triesEvery: 200 * time.Millisecond})
 	}
+	clients := make([]*client, len(outages))
+	for i := range clients { // before the outages, since Open keeps an S3 server busy
+		clients[i] = newClient(t, d)
+		must(t, try(t, clients[i]))
+	}
 	var all sync.WaitGroup
 	defer all.Wait()
-	for _, o := range outages {
-		c := newClient(t, d)
-		must(t, try(t, c))
-		all.Go(func() { o.run(t, c, s.Name == "postgres" || s.Name == "mysql") })
+	for i, o := range outages {
+		all.Go(func() { o.run(t, clients[i], s.Name == "postgres" || s.Name == "mysql") })
 	}
 }
 
