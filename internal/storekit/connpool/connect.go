@@ -43,7 +43,7 @@ func (p *Pool[C]) probe(ctx context.Context, m *member[C], haste time.Duration) 
 	defer p.settleAndUnlock()
 	now := time.Now()
 	p.pace.noteSlowness(took, now)
-	inVain := unanswered && (now.Sub(p.triedAnyway) < tryAnywayEvery || p.pace.slowness(now) > 0)
+	inVain := unanswered && !p.mayTryAnyway(now)
 	if ctx.Err() != nil || inVain || !p.isStuck(now) {
 		p.attempts = without(p.attempts, m)
 		return false
@@ -57,6 +57,16 @@ func (p *Pool[C]) probe(ctx context.Context, m *member[C], haste time.Duration) 
 }
 
 // The methods below need p.mu.
+
+// mayTryAnyway reports whether a login may follow a probe without an answer. A second login at the same
+// server would only queue behind the first.
+func (p *Pool[C]) mayTryAnyway(now time.Time) bool {
+	loggingIn := slices.ContainsFunc(p.attempts, func(m *member[C]) bool { return !m.probes })
+	if loggingIn && !p.config.FailsOver {
+		return false
+	}
+	return now.Sub(p.triedAnyway) >= tryAnywayEvery && p.pace.slowness(now) == 0
+}
 
 // scheduleCheck arms p.checker while anybody waits for the server.
 func (p *Pool[C]) scheduleCheck() {
@@ -150,7 +160,7 @@ func (p *Pool[C]) shortage(urgent bool, now time.Time) int {
 		return p.config.Size
 	case p.pace.isSlow(now) && p.pace.rests(now):
 		return 0
-	case p.config.Costly != nil && p.config.Costly() && p.pace.hesitates(now):
+	case p.isCostly() && (p.pace.hesitates(now) || p.awaitsLateAnswer()):
 		return 0
 	case p.pace.isDistant():
 		return p.config.Size
@@ -165,6 +175,18 @@ func (p *Pool[C]) shortage(urgent bool, now time.Time) int {
 		}
 	}
 	return n
+}
+
+func (p *Pool[C]) isCostly() bool { return p.config.Costly != nil && p.config.Costly() }
+
+// awaitsLateAnswer reports whether the server is slow right now, which pace learns only from the answer.
+func (p *Pool[C]) awaitsLateAnswer() bool {
+	for _, m := range p.open {
+		if !p.isSuperseded(m) && p.pace.isLate(p.config.Silence(m.conn)) {
+			return true
+		}
+	}
+	return false
 }
 
 // needsReplacement reports whether a new connection would supersede another.
@@ -231,7 +253,7 @@ func (p *Pool[C]) connect(doubtful bool) *member[C] {
 	replaces := p.needsReplacement()
 	ctx, cancel := context.WithCancel(p.life)
 	m := &member[C]{began: time.Now(), cancel: cancel, haste: retryAfter}
-	probes := doubtful && p.config.Costly != nil && p.config.Costly()
+	probes := doubtful && p.isCostly()
 	m.probes = probes
 	p.attempts = append(p.attempts, m)
 	haste := p.haste()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
@@ -132,66 +133,83 @@ func (c *watched) silence() time.Duration {
 	return 0
 }
 
-// A login takes the server as long as 300 requests, and 20 logins stall it for 3 s.
 func TestGet_ManyPoolsAndASlowServer_NoConnectionIsReplaced(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		const pools, few = 20, 4
-		var server serialServer
-		var slow atomic.Bool
-		var logins, longest atomic.Int64
-		work := func(d time.Duration) time.Duration {
-			if !slow.Load() {
-				d /= 20
-			}
-			took := server.enqueue(d)
-			time.Sleep(took)
+	const ms = time.Millisecond
+	for name, s := range map[string]slowdown{
+		"20 logins stall it for 3 s":       {login: 150 * ms, longest: 4 * time.Second},
+		"the first answer is already late": {login: 700 * ms, stall: 400 * ms, longest: 15 * time.Second},
+		"probes get no answer at first":    {login: 700 * ms, stall: 6 * time.Second, longest: 15 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) { virtualtime.Test(t, s.run) })
+	}
+}
+
+// slowdown is a server that becomes 20 times slower while 20 Pools are busy.
+type slowdown struct {
+	login   time.Duration // of the slow server; a request takes it half a millisecond
+	stall   time.Duration // before its first answer
+	longest time.Duration // that a request may take
+}
+
+func (s slowdown) run(t *testing.T) {
+	const pools, few = 20, 4
+	var server serialServer
+	var slow atomic.Bool
+	var logins, longest atomic.Int64
+	work := func(ctx context.Context, d time.Duration) time.Duration {
+		if !slow.Load() {
+			d /= 20
+		}
+		if took := server.enqueue(d); backoff.Sleep(ctx, took) {
 			return took
 		}
-		var all []*Pool[*watched]
-		for range pools {
-			p := New(Config[*watched]{
-				Connect: func(context.Context, bool) (*watched, error) {
-					logins.Add(1)
-					work(150 * time.Millisecond)
-					return new(watched), nil
-				},
-				Costly:  func() bool { return true },
-				Probe:   func(context.Context) time.Duration { return work(3 * time.Millisecond) },
-				Close:   func(*watched) {},
-				Silence: (*watched).silence, Silent: func(*watched, bool) {},
-				Size: poolSize, Few: few, MaxIdle: poolSize,
-			})
-			defer p.Close()
-			c, err := p.Get(t.Context(), false)
-			expect.OK(t, err)
-			work(time.Millisecond / 2)
-			p.Put(c)
-			all = append(all, p)
-		}
-		slow.Store(true)
-		logins.Store(0)
-		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
-		defer cancel()
-		var callers sync.WaitGroup
-		for i := range pools * 8 {
-			p := all[i%pools]
-			callers.Go(func() {
-				for ctx.Err() == nil {
-					c, err := p.Get(ctx, false)
-					if err != nil {
-						return
-					}
-					c.asked.Store(new(time.Now()))
-					longest.Store(max(longest.Load(), int64(work(time.Millisecond/2))))
-					c.asked.Store(nil)
-					p.Put(c)
+		return 0
+	}
+	var all []*Pool[*watched]
+	for range pools {
+		p := New(Config[*watched]{
+			Connect: func(ctx context.Context, _ bool) (*watched, error) {
+				logins.Add(1)
+				work(ctx, s.login)
+				return new(watched), ctx.Err()
+			},
+			Costly:  func() bool { return true },
+			Probe:   func(ctx context.Context) time.Duration { return work(ctx, s.login/50) },
+			Close:   func(*watched) {},
+			Silence: (*watched).silence, Silent: func(*watched, bool) {},
+			Size: poolSize, Few: few, MaxIdle: poolSize,
+		})
+		defer p.Close()
+		c, err := p.Get(t.Context(), false)
+		expect.OK(t, err)
+		work(t.Context(), time.Millisecond/2)
+		p.Put(c)
+		all = append(all, p)
+	}
+	slow.Store(true)
+	logins.Store(0)
+	server.enqueue(s.stall)
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second+s.stall)
+	defer cancel()
+	var callers sync.WaitGroup
+	for i := range pools * 8 {
+		p := all[i%pools]
+		callers.Go(func() {
+			for ctx.Err() == nil {
+				c, err := p.Get(ctx, false)
+				if err != nil {
+					return
 				}
-			})
-		}
-		callers.Wait()
-		if n, took := logins.Load(), time.Duration(longest.Load()); n > pools*(few-1) || took > 4*time.Second {
-			t.Errorf("%d logins, and a request took %v", n, took)
-		}
-		time.Sleep(time.Minute) // for the attempts to end
-	})
+				c.asked.Store(new(time.Now()))
+				longest.Store(max(longest.Load(), int64(work(t.Context(), time.Millisecond/2))))
+				c.asked.Store(nil)
+				p.Put(c)
+			}
+		})
+	}
+	callers.Wait()
+	if n, took := logins.Load(), time.Duration(longest.Load()); n > pools*(few-1) || took > s.longest {
+		t.Errorf("%d logins, and a request took %v", n, took)
+	}
+	time.Sleep(time.Minute) // for the attempts to end
 }

@@ -54,6 +54,8 @@ type Config[C comparable] struct {
 	// connection. It returns how long the answer took, or 0 without one. If it returns 0 before ctx
 	// ends, the login follows at once.
 	Probe func(ctx context.Context) time.Duration
+	// FailsOver says that Connect may find another server than the one that Probe asks.
+	FailsOver bool
 
 	// Size is the most connections at a time, and Spare how many more there may be during a
 	// replacement. MaxIdle is the most that are kept idle.
@@ -219,14 +221,15 @@ type State struct {
 	Open, Idle, Connecting int
 	Returned               time.Time // of the last Put
 	Last                   Outcome
-	Rests                  bool // the last login was slow, so the next should wait if it can
+	Rests                  bool // the last login was slow, or an answer is late, so the next login should wait if it can
 }
 
 // State returns the present state.
 func (p *Pool[C]) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return State{len(p.open), len(p.idle), len(p.attempts), p.returned, p.last, p.pace.rests(time.Now())}
+	rests := p.pace.rests(time.Now()) || p.isCostly() && p.awaitsLateAnswer()
+	return State{len(p.open), len(p.idle), len(p.attempts), p.returned, p.last, rests}
 }
 
 // Close closes the connections: those that a caller uses when they come back, and the others now.

@@ -95,7 +95,10 @@ func (p *pace) hangs(began time.Time, haste time.Duration, now time.Time) bool {
 }
 
 // isSlow reports whether requests have lately waited for the server.
-func (p *pace) isSlow(now time.Time) bool { return p.slowness(now) > 2*p.fastest+queueDelay }
+func (p *pace) isSlow(now time.Time) bool { return p.isLate(p.slowness(now)) }
+
+// isLate reports whether an answer after the time d has waited for the server.
+func (p *pace) isLate(d time.Duration) bool { return d > 2*p.fastest+queueDelay }
 
 // rests reports whether the last login was so slow that another should wait.
 func (p *pace) rests(now time.Time) bool {

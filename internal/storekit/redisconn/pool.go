@@ -94,7 +94,7 @@ func NewOwnPool(client *goredis.Client, refuseEviction bool) *Pool {
 	p.conns = connpool.New(connpool.Config[*conn]{
 		Connect: p.connect, Close: (*conn).close, AsGood: p.isAsGood,
 		Silence: func(c *conn) time.Duration { return c.silence.length() }, Silent: (*conn).suspect,
-		Costly: func() bool { return p.probed.Load() != nil }, Probe: p.probe,
+		Costly: func() bool { return p.probed.Load() != nil }, Probe: p.probe, FailsOver: o.Addr == FailoverAddr,
 		Size: p.size, Few: fewConnections, Spare: 1, MaxIdle: capped(p.size, o.MaxIdleConns),
 		Pause: redialDelay, MaxFailures: maxFailures,
 	})
