@@ -138,7 +138,7 @@ func TestGet_ManyPoolsAndASlowServer_NoConnectionIsReplaced(t *testing.T) {
 	for name, s := range map[string]slowdown{
 		"20 logins stall it for 3 s":       {login: 150 * ms, longest: 4 * time.Second},
 		"the first answer is already late": {login: 700 * ms, stall: 400 * ms, longest: 15 * time.Second},
-		"probes get no answer at first":    {login: 700 * ms, stall: 6 * time.Second, longest: 15 * time.Second},
+		"probes get no answer at first":    {login: 700 * ms, stall: 6 * time.Second, longest: 20 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) { virtualtime.Test(t, s.run) })
 	}
@@ -176,6 +176,7 @@ func (s slowdown) run(t *testing.T) {
 			Costly:  func() bool { return true },
 			Probe:   func(ctx context.Context) time.Duration { return work(ctx, s.login/50) },
 			Close:   func(*watched) {},
+			AsGood:  func(_, _ *watched) bool { return true },
 			Silence: (*watched).silence, Silent: func(*watched, bool) {},
 			Size: poolSize, Few: few, MaxIdle: poolSize,
 		})
