@@ -147,6 +147,7 @@ type Action struct {
 
 	Routed    bool            // clients reach each server by a host name and a proxy: see [Cell.Proxy]
 	Unwatched bool            // only the idle Locker is open while Do runs
+	Timed     bool            // Do judges a rate, so the cell runs after the others, which use up the processors
 	Options   catalog.Options // for the set-up's Deploy; Replicable is always set
 	// Prepare runs before any Locker opens, and may change Cell.Store. It is optional.
 	Prepare func(*Cell)

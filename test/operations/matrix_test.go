@@ -118,9 +118,11 @@ func weight(s catalog.Setup) int {
 	return 1
 }
 
-// weight adds the cost of the conditions to that of the set-up.
+// weight adds the cost of the conditions to that of the set-up, and a reserve for a Timed action.
 func (s spec) weight() int {
 	switch {
+	case s.action.Timed && !s.under(ManyLocks):
+		return 6 + 2*weight(s.setup)
 	case len(s.conditions) == 0:
 		return weight(s.setup)
 	case !s.under(ManyLocks):
@@ -138,12 +140,15 @@ func (s spec) weight() int {
 // runCells runs each cell that -run selects as a subtest, in a process of its own.
 func runCells(t *testing.T, cells []spec, report func(*testing.T, spec, result)) {
 	stalls := watchStalls(t)
-	schedule(t, cells, func(s spec, started func()) result {
+	run := func(s spec, started func()) result {
 		began := time.Now()
 		r := runProcess(t.Name(), s, started)
 		r.stall = stalls.longestSince(began)
 		return r
-	}, report)
+	}
+	for _, timed := range []bool{false, true} {
+		schedule(t, slices.DeleteFunc(slices.Clone(cells), func(s spec) bool { return s.action.Timed != timed }), run, report)
+	}
 }
 
 // schedule runs the longest cells first. Starting servers takes processor time, so only a few cells

@@ -27,11 +27,11 @@ const (
 )
 
 func init() {
-	define(Action{Operation: StuckHolder, On: everywhere, Takes: 20 * time.Second, Do: keepOneArticle})
+	define(Action{Operation: StuckHolder, On: everywhere, Takes: 20 * time.Second, Timed: true, Do: keepOneArticle})
 
 	lacks(everywhere, "The set-up has no replica that takes part in a lock.", SickReplica)
 	define(
-		Action{Operation: SickReplica, On: named("redis-sentinel", "redis-cluster"), Takes: 30 * time.Second, Do: func(c *Cell) {
+		Action{Operation: SickReplica, On: named("redis-sentinel", "redis-cluster"), Takes: 30 * time.Second, Timed: true, Do: func(c *Cell) {
 			replica := redisAdmin(c).Replicas[0]
 			c.BesideOrders(nil, func() {
 				c.Must(replica.Kill())
@@ -41,20 +41,20 @@ func init() {
 			})
 			redisAwaitInfo(c, replica, "master_link_status:up")
 		}},
-		Action{Operation: SickReplica, Variant: "shard", On: named("redis-cluster"), Takes: 30 * time.Second, Do: pauseOneShard},
-		Action{Operation: SickReplica, On: named("redlock"), Takes: 30 * time.Second, Do: func(c *Cell) {
+		Action{Operation: SickReplica, Variant: "shard", On: named("redis-cluster"), Takes: 30 * time.Second, Timed: true, Do: pauseOneShard},
+		Action{Operation: SickReplica, On: named("redlock"), Takes: 30 * time.Second, Timed: true, Do: func(c *Cell) {
 			pauseBesideOrders(c, c.Store.Servers[0], shortOutage, nil)
 		}},
-		Action{Operation: SickReplica, On: named("etcd-cluster"), Takes: 30 * time.Second, Do: func(c *Cell) {
+		Action{Operation: SickReplica, On: named("etcd-cluster"), Takes: 30 * time.Second, Timed: true, Do: func(c *Cell) {
 			admin := etcdOf(c).Client(c)
 			_, follower := etcdRoles(c, admin)
 			c.Must(admin.Close())
 			pauseBesideOrders(c, etcdServer(c, follower), shortOutage, nil)
 		}},
-		Action{Operation: SickReplica, On: named("zookeeper-cluster"), Takes: time.Minute, Do: func(c *Cell) {
+		Action{Operation: SickReplica, On: named("zookeeper-cluster"), Takes: time.Minute, Timed: true, Do: func(c *Cell) {
 			pauseBesideOrders(c, serverOtherThan(c, zooKeeperLeader(c).Addr()), 3*shortOutage, nil) // its Lockers need over 2 s to move
 		}},
-		Action{Operation: SickReplica, On: named("mongodb-replica-set"), Takes: 30 * time.Second, Do: func(c *Cell) {
+		Action{Operation: SickReplica, On: named("mongodb-replica-set"), Takes: 30 * time.Second, Timed: true, Do: func(c *Cell) {
 			pauseBesideOrders(c, serverOtherThan(c, mongoPrimary(c).Addr()), shortOutage, nil)
 		}},
 	)
@@ -109,6 +109,9 @@ func pauseBesideOrders(c *Cell, server catalog.Server, d time.Duration, sick []s
 // OthersSuffer.
 func (c *Cell) BesideOrders(sick []string, fault func()) {
 	c.Helper()
+	if !c.action.Timed {
+		c.Fatal("an action with orders must be Timed")
+	}
 	var (
 		mu        sync.Mutex
 		unrelated int

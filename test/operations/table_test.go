@@ -34,7 +34,7 @@ func init() {
 		Action{Operation: Failover, Variant: "synchronous", On: libPQ, Takes: 90 * time.Second, Routed: true, Do: tableThenReset(tablePromoteSynchronousStandby)},
 		Action{Operation: NameMoves, On: libPQ, Takes: 40 * time.Second, Routed: true, Do: tableThenReset(moveNames)},
 		Action{Operation: StoreFull, On: table, Takes: time.Minute, Do: tableFill},
-		Action{Operation: OpenTransaction, On: servers, Takes: time.Minute, Do: tableDeleteWithoutCommit},
+		Action{Operation: OpenTransaction, On: servers, Takes: time.Minute, Timed: true, Do: tableDeleteWithoutCommit},
 		Action{Operation: OpenTransaction, On: sqlite, Takes: 40 * time.Second, Do: tableLockSQLite},
 		Action{Operation: Migration, On: table, Takes: 30 * time.Second, Do: tableMigrate},
 	)
