@@ -116,7 +116,7 @@ func (lp *loop) run(ctx context.Context, p period) error {
 		var err error
 		last, err = lp.attempt(ctx, p, last)
 		failure := last.failure
-		if err == nil || failure == nil && isPaused(err) { // the pause outlasts the period, or ctx
+		if err == nil || failure == nil && jobrun.IsPaused(err) { // the pause outlasts the period, or ctx
 			return nil
 		}
 		ending := ctx.Err() != nil || lp.open.Err() != nil

@@ -95,7 +95,7 @@ func (a *Attempt) countOf(r attempts) int {
 	return r.count()
 }
 
-// admit counts an attempt that is about to start, or returns a *PausedError.
+// admit counts an attempt that is about to start, or returns a *pausedError.
 func (a *Attempt) admit(ctx context.Context) error {
 	if a.job.Rerun || a.job.NoPause {
 		return nil

@@ -94,7 +94,7 @@ func (j Job) Begin(ctx context.Context) (*Attempt, error) {
 	a.checkTime()
 	err = a.decide(ctx)
 	next, early := a.nextIfEarly()
-	_, paused := errors.AsType[*PausedError](err)
+	paused := IsPaused(err)
 	switch later, ok := a.nextAfterMiss(err); {
 	case paused && early && ctx.Err() == nil:
 		a.warnf(MissedPeriod, "%v; this start counts for the period %s", err, Format(next))
@@ -159,7 +159,7 @@ func (j Job) check() (time.Time, error) {
 func (a *Attempt) decide(ctx context.Context) error {
 	for {
 		err := a.decideOnce(ctx)
-		paused, ok := errors.AsType[*PausedError](err)
+		paused, ok := errors.AsType[*pausedError](err)
 		if !ok {
 			return err
 		}

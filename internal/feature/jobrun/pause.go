@@ -2,6 +2,7 @@ package jobrun
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -30,20 +31,26 @@ const (
 	maxStagger = 2 * time.Second
 )
 
-// PausedError is lock.ErrHeld for a period whose next attempt is not due yet.
-type PausedError struct {
+// pausedError is lock.ErrHeld for a period whose next attempt is not due yet.
+type pausedError struct {
 	name   string
 	period time.Time
 	left   time.Duration
 	record attempts
 }
 
-func (e *PausedError) Error() string {
+func (e *pausedError) Error() string {
 	return fmt.Sprintf("job %.64q keeps failing, so the next attempt at the period %s may not start for %v",
 		e.name, Format(e.period), max(e.left.Round(time.Second), time.Second))
 }
 
-func (e *PausedError) Unwrap() error { return lock.ErrHeld }
+func (e *pausedError) Unwrap() error { return lock.ErrHeld }
+
+// IsPaused reports whether err says that the period's next attempt is not due yet.
+func IsPaused(err error) bool {
+	_, ok := errors.AsType[*pausedError](err)
+	return ok
+}
 
 // pause returns the pause after count attempts.
 func (a *Attempt) pause(count int) time.Duration {
@@ -73,7 +80,7 @@ func (a *Attempt) periodEnd() (time.Time, bool) {
 	return end, end.After(a.Period) && end.After(a.job.Started)
 }
 
-// checkPause returns a *PausedError if the pause after r has not passed. A wrong clock may have put r
+// checkPause returns a *pausedError if the pause after r has not passed. A wrong clock may have put r
 // in the future, so having waited for a whole pause is always enough.
 func (a *Attempt) checkPause(r attempts) error {
 	pause := a.pause(a.countOf(r))
@@ -83,12 +90,12 @@ func (a *Attempt) checkPause(r attempts) error {
 	if left <= 0 || r == a.awaited || farAhead {
 		return nil
 	}
-	return &PausedError{name: a.job.Name, period: a.Period, left: left, record: r}
+	return &pausedError{name: a.job.Name, period: a.Period, left: left, record: r}
 }
 
 // awaitPause returns nil when the job should try again. It returns an error at once if the job cannot
 // wait for the end of the pause. The caller has no lock, so an operator's rerun need not wait.
-func (a *Attempt) awaitPause(ctx context.Context, paused *PausedError) error {
+func (a *Attempt) awaitPause(ctx context.Context, paused *pausedError) error {
 	began := time.Now()
 	due := began.Add(paused.left)
 	if deadline, ok := a.deadline(); ok && due.After(deadline) {
