@@ -184,12 +184,15 @@ func failOverAfterReturn(g *redisGroup) {
 func failOverAgain(g *redisGroup, vary func()) {
 	g.failOver()
 	for range 1 + g.random.IntN(len(g.servers)-1) {
-		g.await("the new master to have a replica", func() bool { return slices.ContainsFunc(g.replicas(), g.isOnline) })
+		g.await("the new master to have a replica", func() bool { return slices.ContainsFunc(g.replicas(), g.isOnline) || !g.isMaster(g.master) })
+		if !g.isMaster(g.master) {
+			return
+		}
 		g.sleepUpTo(time.Second)
 		vary()
 		g.failOver()
+		g.writeWitness() // a Cluster can undo a forced failover that follows another, and drop the winner's writes
 	}
-	g.writeWitness() // a Cluster can undo a forced failover that follows another, and drop the winner's writes
 }
 
 // restartInTurn restarts each server as soon as the last one answers, unless it is to be promoted.
