@@ -149,6 +149,27 @@ func TestTryAcquire_SentinelsFallSilentDuringAPromotion_Pauses(t *testing.T) {
 	}
 }
 
+func TestTryAcquire_FrozenReplicaAndDistantLeadingSentinel_Pauses_Long(t *testing.T) {
+	t.Parallel()
+	s := testserver.NeedRedisSentinelsWith(t, 1, 3, promptSync)
+	for _, sentinel := range s.Sentinels {
+		awaitListed(t, sentinel, 1)
+	}
+	distant, err := faultproxy.Listen("127.0.0.1:0", s.Sentinels[2].Addr())
+	must(t, err)
+	defer distant.Close()
+	distant.SetMode(faultproxy.Delay(60 * time.Millisecond))
+	stallPromotion(t, s)
+	must(t, s.Replicas[0].Pause())
+	defer s.Replicas[0].Resume()
+	time.Sleep(4500 * time.Millisecond) // until the other Sentinels take it for gone
+
+	l := openLocker(t, strings.Replace(sentinelsURL(s), s.Sentinels[2].Addr(), distant.Addr(), 1))
+	if err := tryWithin(t, 2*time.Second, l, "n"); !errors.Is(err, lock.ErrUnavailable) {
+		t.Errorf("got %v, want a pause", err)
+	}
+}
+
 func TestTryAcquire_UnannouncedReplicaIsPromoted_Pauses(t *testing.T) {
 	t.Parallel()
 	s := testserver.NeedRedisSentinelsWith(t, 1, 2, promptSync)

@@ -132,6 +132,36 @@ func TestAskSentinels(t *testing.T) {
 	}
 }
 
+func TestCollectionFor_OneSentinelIsLate_WaitsUnlessAProbeStandsIn(t *testing.T) {
+	for name, c := range map[string]struct {
+		lastPing string
+		missedAt time.Time
+		want     bool
+	}{
+		"the replica has just answered":  {"500", time.Time{}, true},
+		"the replica may be frozen":      {"4000", time.Time{}, false},
+		"a Sentinel was awaited in vain": {"4000", time.Now(), true},
+	} {
+		s := Sentinels{missedAt: c.missedAt}
+		got := views{sentinel("1", "m", "y", "last-ok-ping-reply="+c.lastPing)}
+		if usable := s.collectionFor(new(question("", "")), "m:1").usable(got); usable != c.want {
+			t.Errorf("%s: usable is %t", name, usable)
+		}
+	}
+}
+
+func TestCollectionFor_MasterHasAnsweredSlowly_WaitsLonger(t *testing.T) {
+	for took, want := range map[time.Duration][2]time.Duration{
+		time.Millisecond:       {briefTimeout, askTimeout},
+		200 * time.Millisecond: {time.Second, time.Second},
+		time.Minute:            {redisconn.SentinelTimeout, redisconn.SentinelTimeout},
+	} {
+		if c := new(Sentinels).collectionFor(&Question{took: took}, "m:1"); c.brief != want[0] || c.timeout != want[1] {
+			t.Errorf("after %v: got %v and %v, want %v", took, c.brief, c.timeout, want)
+		}
+	}
+}
+
 func TestAskCluster(t *testing.T) {
 	idle := afterIdling(question("", "y"))
 	for name, c := range map[string]struct {

@@ -122,6 +122,7 @@ func (m *Master) judge(ctx context.Context, p *Plan, confirmed int, found Info, 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	q := m.questionLocked(found, answered)
+	q.took = answered.Sub(p.sent)
 	var paused error
 	if ask != nil && !found.IsReplica && m.mustAskLocked(&q) {
 		paused = m.weighLocked(p, &q, m.askUnlocked(ctx, q, ask))

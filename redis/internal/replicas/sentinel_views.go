@@ -62,6 +62,17 @@ func (all views) settle(q Question, master string) bool {
 	return replaced || all.heard() >= allLive || !hidesReplicas && len(all.doubts(q, master, some)) == 0
 }
 
+// probesSettle reports whether a probe can stand in for the other Sentinels. It cannot for a replica that
+// has been silent for seconds: only the leading Sentinel knows whether that froze during its promotion.
+func (all views) probesSettle(q Question, master string) bool {
+	for _, d := range all.doubts(q, master, some) {
+		if d.longSilent {
+			return false
+		}
+	}
+	return true
+}
+
 // replacement returns the replica that a Sentinel is promoting, or the master of the Sentinels if none
 // names this one. A replica that is still attached has not taken over, whatever a Sentinel says.
 func (all views) replacement(found *Info, master string) (addr string, ok bool) {
@@ -87,6 +98,7 @@ type doubt struct {
 	needsProbe  bool
 	likely      bool // it is a suspect if the probe is unclear
 	notPromoted bool // each Sentinel has said so
+	longSilent  bool // a Sentinel has not heard from it for maxSilence
 }
 
 // doubts returns the servers that may have replaced master, by their addresses.
@@ -110,6 +122,7 @@ func (all views) doubts(q Question, master string, heard coverage) map[string]do
 			}
 			d.likely = d.likely || listsMore && isCandidate(r) && within(r, "master-link-down-time", maxSilence)
 			d.notPromoted = heard == everyOne
+			d.longSilent = d.longSilent || !within(r, "last-ok-ping-reply", maxSilence)
 			doubts[r.Addr()] = d
 		}
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	// briefTimeout is how long a Sentinel is waited for if another one or a probe can stand in.
 	briefTimeout = 100 * time.Millisecond
-	// silentFor is how long briefTimeout applies to all Sentinels once none has answered.
+	// silentFor is how long briefTimeout also applies to Sentinels that have let a whole timeout pass.
 	silentFor = 10 * time.Second
 )
 
@@ -28,6 +28,7 @@ type Sentinels struct {
 	mu       sync.Mutex
 	last     views     // the latest answers, for when there are none
 	silentAt time.Time // when none answered within askTimeout
+	missedAt time.Time // when some did not
 }
 
 // NewSentinels returns the Sentinels that conn leads to.
@@ -36,7 +37,10 @@ func NewSentinels(conn *redisconn.Sentinels) *Sentinels { return &Sentinels{conn
 // Check returns an error unless a Sentinel answers what Ask asks. If they fall silent later, Ask
 // knows which replicas to probe.
 func (s *Sentinels) Check(ctx context.Context) error {
-	got, err := s.collect(ctx, redisconn.SentinelTimeout, func(views) bool { return true }, func(views) bool { return false })
+	got, err := s.collect(ctx, collection{
+		brief: briefTimeout, timeout: redisconn.SentinelTimeout,
+		enough: func(views) bool { return true }, usable: func(views) bool { return false },
+	})
 	if got != nil {
 		return nil
 	}
@@ -45,9 +49,7 @@ func (s *Sentinels) Check(ctx context.Context) error {
 
 // Ask is the Ask for the master at addr. If no Sentinel names it, Ask closes the connections to it.
 func (s *Sentinels) Ask(ctx context.Context, q Question, addr string) Answer {
-	enough := func(v views) bool { return v.settle(q, addr) }
-	mayProbe := func(v views) bool { return !q.paused && v.name(addr) }
-	got, _ := s.collect(ctx, q.timeout(), enough, mayProbe)
+	got, _ := s.collect(ctx, s.collectionFor(&q, addr))
 	if replica, ok := got.replacement(&q.found, addr); ok {
 		if !got.name(addr) {
 			s.conn.SetMaster(replica)
@@ -69,40 +71,71 @@ func (s *Sentinels) Ask(ctx context.Context, q Question, addr string) Answer {
 	return a
 }
 
-// collect asks one Sentinel, and the others unless it answers promptly and that is enough. It returns
-// when the answers are enough, or after briefTimeout if they are usable, or after timeout.
-func (s *Sentinels) collect(ctx context.Context, timeout time.Duration, enough, usable func(views) bool) (got views, err error) {
+// collection says when to stop waiting for the Sentinels: once their answers are enough, or after the
+// brief time if they are usable, or at the timeout.
+type collection struct {
+	brief, timeout time.Duration
+	enough, usable func(views) bool
+	askAll         bool // at once
+}
+
+// collectionFor returns the collection that answers q for the master at addr.
+func (s *Sentinels) collectionFor(q *Question, addr string) collection {
 	s.mu.Lock()
-	wereSilent := timeout == askTimeout && time.Since(s.silentAt) < silentFor
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	allWereSilent := !q.paused && time.Since(s.silentAt) < silentFor
+	someWereSilent := time.Since(s.missedAt) < silentFor
+	return collection{
+		brief: q.atLeast(briefTimeout), timeout: q.timeout(), askAll: allWereSilent,
+		enough: func(v views) bool { return v.settle(*q, addr) },
+		usable: func(v views) bool {
+			if v == nil {
+				return allWereSilent
+			}
+			return !q.paused && v.name(addr) && (someWereSilent || v.probesSettle(*q, addr))
+		},
+	}
+}
+
+// collect asks one Sentinel, and the others unless it answers promptly and that is enough.
+func (s *Sentinels) collect(ctx context.Context, c collection) (got views, err error) {
 	began := time.Now()
 	poll := s.conn.Poll()
-	if wereSilent {
+	if c.askAll {
 		poll.AskOthers(nil)
 	}
-	for !poll.Done() && ctx.Err() == nil && time.Since(began) < timeout {
-		v, ok := poll.Next(ctx, min(briefTimeout, timeout-time.Since(began)))
+	for !poll.Done() && ctx.Err() == nil && time.Since(began) < c.timeout {
+		v, ok := poll.Next(ctx, min(briefTimeout, c.timeout-time.Since(began)))
 		if ok && v.Err != nil {
 			err = errors.Join(err, v.Err)
 		} else if ok {
 			got = append(got, v)
-			if poll.Prefer(v); enough(got) {
+			if poll.Prefer(v); c.enough(got) {
 				break
 			}
 		}
 		askedAll := !poll.AskOthers(v.Peers)
-		if !ok && askedAll && (usable(got) || wereSilent && got == nil) {
+		if !ok && askedAll && time.Since(began) >= c.brief && c.usable(got) {
 			break
 		}
 	}
+	s.note(got, time.Since(began) >= askTimeout && (got == nil || !c.enough(got)))
+	return got, err
+}
+
+// note remembers the answers. missed says that a Sentinel was awaited in vain.
+func (s *Sentinels) note(got views, missed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if missed {
+		s.missedAt = time.Now()
+	}
 	if got != nil {
-		s.last, s.silentAt = got, time.Time{}
-	} else if time.Since(began) >= askTimeout {
+		s.last = got
+		s.silentAt = time.Time{}
+	} else if missed {
 		s.silentAt = time.Now()
 	}
-	return got, err
 }
 
 // weighDoubts asks the replicas about which the Sentinels leave a doubt.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
 const (
@@ -70,6 +72,7 @@ func (s suspect) String() string {
 type Question struct {
 	found, last Info
 	gap         time.Duration // since last
+	took        time.Duration // the round trip behind found
 	missing     []Replica     // those of last, and the suspects, that found lacks
 	paused      bool
 }
@@ -86,15 +89,24 @@ func (q *Question) hasJustLost(addr string) bool {
 	return at >= 0 && q.last.Attached[at].Responsive && q.gap < idleAfter
 }
 
-// askTimeout is how long the Sentinels, and then the replicas, may take to answer.
-const askTimeout = 500 * time.Millisecond
+const (
+	// askTimeout is how long the Sentinels, and then the replicas, may take to answer.
+	askTimeout = 500 * time.Millisecond
+	// askTrips is how many round trips an answer takes on a new connection.
+	askTrips = 5
+)
 
-// timeout is longer in a pause, so that an overloaded client does not take its own delay for silence.
+// timeout is longer in a pause, since silence could end that.
 func (q *Question) timeout() time.Duration {
 	if q.paused {
-		return 2 * askTimeout
+		return q.atLeast(2 * askTimeout)
 	}
-	return askTimeout
+	return q.atLeast(askTimeout)
+}
+
+// atLeast lengthens d for a distant or overloaded client, which must not take its own delay for silence.
+func (q *Question) atLeast(d time.Duration) time.Duration {
+	return max(d, min(askTrips*q.took, redisconn.SentinelTimeout))
 }
 
 // Answer answers a Question.
