@@ -44,7 +44,7 @@ func TestSample_HasEachOperation(t *testing.T) {
 	}
 }
 
-// The other stores' servers need more processor time than a busy machine has left for the gate.
+// The other stores' servers need more processor time than a sample should take.
 func TestSample_KeepsToMainStoresAndSQLTable(t *testing.T) {
 	m, _ := declared.plan(catalog.All()) // TestDeclarations reports the error
 	allowed := onPage("redis", "redlock", "etcd", "zookeeper", "postgres", "sqltable")
