@@ -121,8 +121,10 @@ func weight(s catalog.Setup) int {
 // weight adds the cost of the conditions to that of the set-up, and a reserve for a Timed action.
 func (s spec) weight() int {
 	switch {
-	case s.action.Timed && !s.under(ManyLocks):
-		return 6 + 2*weight(s.setup)
+	case s.action.Timed && s.under(ManyLocks):
+		return *cellsAtOnce
+	case s.action.Timed:
+		return 8 + 4*weight(s.setup)
 	case len(s.conditions) == 0:
 		return weight(s.setup)
 	case !s.under(ManyLocks):
