@@ -336,3 +336,16 @@ func TestCheckup_DistantReplica_IsNamed(t *testing.T) {
 		})
 	}
 }
+
+func TestOpen_ThreeSentinelsAnswerAtOnce_GoRedisLogsNoClosedConnection_Long(t *testing.T) {
+	s := testserver.NeedRedisSentinelsWith(t, 1, 3, promptSync)
+	before := closedInUse.Load()
+	for range 200 {
+		l, err := lock.Open(expect.Context(t), sentinelsURL(s))
+		must(t, err)
+		must(t, l.Close())
+	}
+	if n := closedInUse.Load() - before; n > 0 {
+		t.Errorf("go-redis has logged %d lines", n)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"flag"
 	"os"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -15,7 +17,14 @@ import (
 // tests' output.
 type quiet struct{}
 
-func (quiet) Printf(context.Context, string, ...any) {}
+// closedInUse counts the lines about a client that was closed during a command.
+var closedInUse atomic.Int64
+
+func (quiet) Printf(_ context.Context, format string, _ ...any) {
+	if strings.HasPrefix(format, "Unexpected conn") {
+		closedInUse.Add(1)
+	}
+}
 
 func TestMain(m *testing.M) {
 	goredis.SetLogger(quiet{})

@@ -37,10 +37,21 @@ func (s *Sentinels) findMaster(ctx context.Context) (string, error) {
 	known := slices.Clone(s.known)
 	s.mu.Unlock()
 
-	answers := make(chan masterAnswer, 1+len(known))
-	pending := 0
+	answers := make(chan masterAnswer)
+	returned := make(chan struct{})
+	defer close(returned)
+	ask := func(client *goredis.Client) {
+		select {
+		case answers <- s.askMaster(ctx, client):
+		case <-returned:
+			if client != followed { // only now, since go-redis logs a Close during a command
+				_ = client.Close()
+			}
+		}
+	}
+	pending := len(known)
 	if followed != nil {
-		go func() { answers <- s.askMaster(ctx, followed) }()
+		go ask(followed)
 		select {
 		case a := <-answers:
 			if a.err == nil || ctx.Err() != nil {
@@ -51,31 +62,20 @@ func (s *Sentinels) findMaster(ctx context.Context) (string, error) {
 			pending++
 		}
 	}
-	asked := make([]*goredis.Client, len(known))
-	for i, addr := range known {
-		asked[i] = s.newClient(addr, s.dialSentinel)
-		go func() { answers <- s.askMaster(ctx, asked[i]) }()
+	for _, addr := range known {
+		go ask(s.newClient(addr, s.dialSentinel))
 	}
-	var chosen *goredis.Client
-	defer func() {
-		for _, client := range asked {
-			if client != chosen {
-				_ = client.Close()
-			}
-		}
-	}()
 	var errs []error
-	for range pending + len(asked) {
+	for range pending {
 		a := <-answers
 		if a.err == nil {
-			if a.from != followed && s.follow(ctx, a) {
-				chosen = a.from
+			if a.from != followed && !s.follow(ctx, a) {
+				_ = a.from.Close()
 			}
 			return a.master, nil
 		}
-		if a.from == followed {
-			s.unfollow(followed)
-		} else {
+		s.unfollow(a.from)
+		if a.from != followed {
 			errs = append(errs, a.err)
 		}
 	}
