@@ -170,6 +170,7 @@ func takeAndRelease(t *testing.T, l lock.Locker) (stop func() time.Duration) {
 
 // nearAndFar returns two Lockers on one storage, at round trips of 20 and 200 ms.
 func nearAndFar(t *testing.T, store string) (near, far lock.Locker) {
+	t.Cleanup(func() { time.Sleep(time.Second) }) // after Close, for a write that is on its way
 	config := configLike(store)
 	shared := newRecords(config.Resolution)
 	at := func(roundTrip time.Duration) lock.Locker {
