@@ -143,9 +143,26 @@ func (w *seaweedFS) remove(ctx context.Context, key string) error {
 	return w.await(ctx, key, func(err error) bool { return err != nil && strings.Contains(err.Error(), "InvalidAccessKeyId") })
 }
 
-// setFull makes the bucket read-only, as "s3.bucket.quota.enforce" of weed shell does.
+// setFull makes the bucket read-only, as "s3.bucket.quota.enforce" of weed shell does. The filer applies
+// that a moment later, which a write shows.
 func (w *seaweedFS) setFull(ctx context.Context, full bool) error {
-	return w.upload(ctx, "seaweedfs/filer.conf", fmt.Sprintf(`{"locations": [{"locationPrefix": "/buckets/%s/", "readOnly": %t}]}`, S3Bucket, full))
+	rule := fmt.Sprintf(`{"locations": [{"locationPrefix": "/buckets/%s/", "readOnly": %t}]}`, S3Bucket, full)
+	if err := w.upload(ctx, "seaweedfs/filer.conf", rule); err != nil {
+		return err
+	}
+	const probe = "/" + S3Bucket + "/quota-probe"
+	err := awaitReady(ctx, w, w.s3.Addrs()[0], func(ctx context.Context) error {
+		_, err := w.s3.Do(ctx, http.MethodPut, probe, "content")
+		isRefused := err != nil && strings.Contains(err.Error(), "<Error>")
+		if full && isRefused || !full && err == nil {
+			return nil
+		}
+		return errors.Join(errors.New("the quota does not apply yet"), err)
+	})
+	if err == nil && !full {
+		_, err = w.s3.Do(ctx, http.MethodDelete, probe, "")
+	}
+	return err
 }
 
 // file returns the URL of a file with settings.
