@@ -37,6 +37,7 @@ type Sentinels struct {
 	clients    map[string]*goredis.Client // by address; nil after Close
 	othersIdle *time.Timer
 	hidesState atomic.Bool // the user may not call SENTINEL MASTER
+	silences   silences
 }
 
 // Master is the server that the client sends to, until its next switch.

@@ -52,7 +52,7 @@ func (e SentinelEntry) HasFlag(flag string) bool {
 type Poll struct {
 	sentinels *Sentinels
 	asked     []string
-	pending   int
+	pending   []string
 	answers   chan SentinelView
 }
 
@@ -84,20 +84,29 @@ func (p *Poll) ask(addrs ...string) {
 	for _, addr := range addrs {
 		if !slices.Contains(p.asked, addr) && len(p.asked) < maxPolled {
 			p.asked = append(p.asked, addr)
-			p.pending++
-			go func() { p.answers <- p.sentinels.viewOf(addr) }()
+			p.pending = append(p.pending, addr)
+			p.sentinels.silences.asked(addr)
+			go func() {
+				v := p.sentinels.viewOf(addr)
+				v.addr = addr
+				p.sentinels.silences.ended(addr, v.Err)
+				p.answers <- v
+			}()
 		}
 	}
 }
 
 // Done reports whether Next has returned the answers of all that were asked.
-func (p *Poll) Done() bool { return p.pending == 0 }
+func (p *Poll) Done() bool { return len(p.pending) == 0 }
+
+// SilentFor reports whether each Sentinel that has yet to answer has answered no Poll for d.
+func (p *Poll) SilentFor(d time.Duration) bool { return p.sentinels.silences.allLast(p.pending, d) }
 
 // Next returns the next answer, unless ctx or the timeout ends first.
 func (p *Poll) Next(ctx context.Context, timeout time.Duration) (_ SentinelView, ok bool) {
 	select {
 	case v := <-p.answers:
-		p.pending--
+		p.pending = slices.DeleteFunc(p.pending, func(addr string) bool { return addr == v.addr })
 		return v, true
 	case <-time.After(timeout):
 	case <-ctx.Done():
@@ -138,7 +147,7 @@ func (s *Sentinels) viewOf(addr string) SentinelView {
 		s.hidesState.Store(true)
 	}
 
-	v := SentinelView{addr: addr, Master: net.JoinHostPort(named.Val()[0], named.Val()[1])}
+	v := SentinelView{Master: net.JoinHostPort(named.Val()[0], named.Val()[1])}
 	for _, r := range replicas.Val() {
 		v.Replicas = append(v.Replicas, r)
 	}

@@ -134,17 +134,15 @@ func TestAskSentinels(t *testing.T) {
 
 func TestCollectionFor_OneSentinelIsLate_WaitsUnlessAProbeStandsIn(t *testing.T) {
 	for name, c := range map[string]struct {
-		lastPing string
-		missedAt time.Time
-		want     bool
+		lastPing       string
+		isSilent, want bool
 	}{
-		"the replica has just answered":  {"500", time.Time{}, true},
-		"the replica may be frozen":      {"4000", time.Time{}, false},
-		"a Sentinel was awaited in vain": {"4000", time.Now(), true},
+		"the replica has just answered": {"500", false, true},
+		"the replica may be frozen":     {"4000", false, false},
+		"that Sentinel has been silent": {"4000", true, true},
 	} {
-		s := Sentinels{missedAt: c.missedAt}
 		got := views{sentinel("1", "m", "y", "last-ok-ping-reply="+c.lastPing)}
-		if usable := s.collectionFor(new(question("", "")), "m:1").usable(got); usable != c.want {
+		if usable := collectionFor(new(question("", "")), "m:1").usable(got, c.isSilent); usable != c.want {
 			t.Errorf("%s: usable is %t", name, usable)
 		}
 	}
@@ -156,7 +154,7 @@ func TestCollectionFor_MasterHasAnsweredSlowly_WaitsLonger(t *testing.T) {
 		200 * time.Millisecond: {time.Second, time.Second},
 		time.Minute:            {redisconn.SentinelTimeout, redisconn.SentinelTimeout},
 	} {
-		if c := new(Sentinels).collectionFor(&Question{took: took}, "m:1"); c.brief != want[0] || c.timeout != want[1] {
+		if c := collectionFor(&Question{took: took}, "m:1"); c.brief != want[0] || c.timeout != want[1] {
 			t.Errorf("after %v: got %v and %v, want %v", took, c.brief, c.timeout, want)
 		}
 	}

@@ -12,12 +12,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
-const (
-	// briefTimeout is how long a Sentinel is waited for if another one or a probe can stand in.
-	briefTimeout = 100 * time.Millisecond
-	// silentFor is how long briefTimeout also applies to Sentinels that have let a whole timeout pass.
-	silentFor = 10 * time.Second
-)
+// briefTimeout is how long a Sentinel is waited for if a probe can stand in, or if it has already let a
+// whole timeout pass.
+const briefTimeout = 100 * time.Millisecond
 
 var errNoSentinel = errors.New("no Sentinel has listed the replicas in time")
 
@@ -25,10 +22,8 @@ var errNoSentinel = errors.New("no Sentinel has listed the replicas in time")
 type Sentinels struct {
 	conn *redisconn.Sentinels
 
-	mu       sync.Mutex
-	last     views     // the latest answers, for when there are none
-	silentAt time.Time // when none answered within askTimeout
-	missedAt time.Time // when some did not
+	mu   sync.Mutex
+	last views // the latest answers, for when there are none
 }
 
 // NewSentinels returns the Sentinels that conn leads to.
@@ -39,7 +34,7 @@ func NewSentinels(conn *redisconn.Sentinels) *Sentinels { return &Sentinels{conn
 func (s *Sentinels) Check(ctx context.Context) error {
 	got, err := s.collect(ctx, collection{
 		brief: briefTimeout, timeout: redisconn.SentinelTimeout,
-		enough: func(views) bool { return true }, usable: func(views) bool { return false },
+		enough: func(views) bool { return true }, usable: func(views, bool) bool { return false },
 	})
 	if got != nil {
 		return nil
@@ -49,7 +44,7 @@ func (s *Sentinels) Check(ctx context.Context) error {
 
 // Ask is the Ask for the master at addr. If no Sentinel names it, Ask closes the connections to it.
 func (s *Sentinels) Ask(ctx context.Context, q Question, addr string) Answer {
-	got, _ := s.collect(ctx, s.collectionFor(&q, addr))
+	got, _ := s.collect(ctx, collectionFor(&q, addr))
 	if replica, ok := got.replacement(&q.found, addr); ok {
 		if !got.name(addr) {
 			s.conn.SetMaster(replica)
@@ -75,24 +70,20 @@ func (s *Sentinels) Ask(ctx context.Context, q Question, addr string) Answer {
 // brief time if they are usable, or at the timeout.
 type collection struct {
 	brief, timeout time.Duration
-	enough, usable func(views) bool
-	askAll         bool // at once
+	enough         func(views) bool
+	usable         func(v views, restAreSilent bool) bool
 }
 
 // collectionFor returns the collection that answers q for the master at addr.
-func (s *Sentinels) collectionFor(q *Question, addr string) collection {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	allWereSilent := !q.paused && time.Since(s.silentAt) < silentFor
-	someWereSilent := time.Since(s.missedAt) < silentFor
+func collectionFor(q *Question, addr string) collection {
 	return collection{
-		brief: q.atLeast(briefTimeout), timeout: q.timeout(), askAll: allWereSilent,
+		brief: q.atLeast(briefTimeout), timeout: q.timeout(),
 		enough: func(v views) bool { return v.settle(*q, addr) },
-		usable: func(v views) bool {
+		usable: func(v views, restAreSilent bool) bool {
 			if v == nil {
-				return allWereSilent
+				return !q.paused && restAreSilent
 			}
-			return !q.paused && v.name(addr) && (someWereSilent || v.probesSettle(*q, addr))
+			return !q.paused && v.name(addr) && (restAreSilent || v.probesSettle(*q, addr))
 		},
 	}
 }
@@ -101,7 +92,7 @@ func (s *Sentinels) collectionFor(q *Question, addr string) collection {
 func (s *Sentinels) collect(ctx context.Context, c collection) (got views, err error) {
 	began := time.Now()
 	poll := s.conn.Poll()
-	if c.askAll {
+	if poll.SilentFor(c.timeout) {
 		poll.AskOthers(nil)
 	}
 	for !poll.Done() && ctx.Err() == nil && time.Since(began) < c.timeout {
@@ -115,27 +106,16 @@ func (s *Sentinels) collect(ctx context.Context, c collection) (got views, err e
 			}
 		}
 		askedAll := !poll.AskOthers(v.Peers)
-		if !ok && askedAll && time.Since(began) >= c.brief && c.usable(got) {
+		if !ok && askedAll && time.Since(began) >= c.brief && c.usable(got, poll.SilentFor(c.timeout)) {
 			break
 		}
 	}
-	s.note(got, time.Since(began) >= askTimeout && (got == nil || !c.enough(got)))
-	return got, err
-}
-
-// note remembers the answers. missed says that a Sentinel was awaited in vain.
-func (s *Sentinels) note(got views, missed bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if missed {
-		s.missedAt = time.Now()
-	}
 	if got != nil {
+		s.mu.Lock()
 		s.last = got
-		s.silentAt = time.Time{}
-	} else if missed {
-		s.silentAt = time.Now()
+		s.mu.Unlock()
 	}
+	return got, err
 }
 
 // weighDoubts asks the replicas about which the Sentinels leave a doubt.
