@@ -19,18 +19,23 @@ func (l *locker) noteWait(name string, s *settings.Lock, err error) {
 		return
 	}
 	held, ok := errors.AsType[*HeldError](err)
-	if ok && !held.past && l.giveUps.Add(name) {
-		go l.logIfStuck(held)
+	if !ok || held.past || !l.giveUps.Add(name) {
+		return
 	}
+	if guarded, isResumeLock := s.ResumeLockOf.(*Handle); isResumeLock {
+		name = guarded.name
+	}
+	go l.logIfStuck(name, *held) // a copy, since the caller owns the error
 }
 
-func (l *locker) logIfStuck(held *HeldError) {
-	e := l.longestHolder(held)
+// logIfStuck logs the holder of the lock that held describes, under the name that the user knows.
+func (l *locker) logIfStuck(name string, held HeldError) {
+	e := l.longestHolder(&held)
 	report, ok := l.giveUps.Judge(held.Name, e.ID, e.HeldFor)
 	if !ok {
 		return
 	}
-	args := []any{"name", held.Name, "holder", e.Owner}
+	args := []any{"name", name, "holder", e.Owner}
 	if e.Client != "" {
 		args = append(args, "client", e.Client)
 	}

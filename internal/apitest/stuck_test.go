@@ -108,6 +108,26 @@ func TestLogger_StuckHolder_IsNamedSoonAndSeldom(t *testing.T) {
 	})
 }
 
+func TestLogger_TicketStaysInUse_NamesItsLock(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s, log := memory.NewStore(), new(logLines)
+		l := lockerOn(t, s, log.option())
+		h, err := l.Acquire(t.Context(), "deploy", lock.Detachable())
+		expect.OK(t, err)
+		ticket, err := h.Detach(t.Context(), time.Hour)
+		expect.OK(t, err)
+		expect.OK(t, errorOf(lock.Resume(t.Context(), inMemory(t, s), ticket, lock.Owner("step-1"))))
+		for range 10 {
+			if _, err := lock.Resume(t.Context(), l, ticket, lock.MaxWait(time.Second)); !errors.Is(err, lock.ErrHeld) {
+				t.Fatalf("got %v, want ErrHeld", err)
+			}
+		}
+		if lines := log.all(); len(lines) != 1 || !strings.Contains(lines[0], "name=deploy holder=step-1 held_for") {
+			t.Errorf("the log is %q", lines)
+		}
+	})
+}
+
 func TestLogger_OverloadedLock_NamesNoHolder(t *testing.T) {
 	testStoresThatTellMoreOrLess(t, func(t *testing.T, s *memory.Store, l lock.Locker, log *logLines) {
 		defer keepBusy(t, s, "hot", func() time.Duration { return 2 * time.Second })()
