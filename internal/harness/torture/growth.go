@@ -36,9 +36,14 @@ func (h *history) growth() (*Growth, []Violation) {
 	}
 	first, last := least(h.sizes[:third]), least(h.sizes[len(h.sizes)-third:])
 	g := &Growth{Goroutines: [2]int{first.goroutines, last.goroutines}, Bytes: [2]int{first.bytes, last.bytes}}
-	// The least memory may be that of a moment without a connection, whose buffers take 3 MB on ZooKeeper.
-	median := slices.SortedFunc(slices.Values(h.sizes[:third]), func(a, b size) int { return a.bytes - b.bytes })[third/2]
-	if last.goroutines <= first.goroutines*3/2+20 && last.bytes <= median.bytes*3/2+1<<20 {
+	// The least size may be that of a moment without a connection. Those take 3 MB on ZooKeeper, and up to
+	// 32 goroutines on S3.
+	median := func(of func(size) int) int {
+		return of(slices.SortedFunc(slices.Values(h.sizes[:third]), func(a, b size) int { return of(a) - of(b) })[third/2])
+	}
+	maxGoroutines := max(first.goroutines*3/2, median(func(s size) int { return s.goroutines })) + 20
+	maxBytes := median(func(s size) int { return s.bytes })*3/2 + 1<<20
+	if last.goroutines <= maxGoroutines && last.bytes <= maxBytes {
 		return g, nil
 	}
 	end := h.sizes[len(h.sizes)-1].at

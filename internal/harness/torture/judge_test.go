@@ -127,7 +127,7 @@ func TestJudgeGrowth(t *testing.T) {
 		{"more and less", func(n int) size { return size{goroutines: 30 + 50*(n%2), bytes: 2e6 + 5e6*(n%3)} }, ""},
 		{"a goroutine for each second", func(n int) size { return size{goroutines: 30 + n, bytes: 2e6} }, "from 30 goroutines and 2.0 MB to 70 and 2.0 MB"},
 		{"memory", func(n int) size { return size{goroutines: 30, bytes: 2e6 + 1e5*n} }, "from 30 goroutines and 2.0 MB to 30 and 6.0 MB"},
-		{"without a connection at first", func(n int) size { return size{goroutines: 30, bytes: 2e6 + 3e6*min(n, 1)} }, ""},
+		{"without a connection at first", func(n int) size { return size{goroutines: 14 + 32*min(n, 1), bytes: 2e6 + 3e6*min(n, 1)} }, ""},
 	} {
 		h := history{until: s(60)}
 		for n := range 60 {
