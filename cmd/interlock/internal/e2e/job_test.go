@@ -166,7 +166,7 @@ func TestMaxHold_WaitForSecondLock_DoesNotCount_Long(t *testing.T) {
 	url := fileURL(t)
 	h := take(t, rival(t, url), "z")
 	p := startLogged(t, url, daily(firstDay, "cat", "--lock=z", "--wait=5m", "--max-hold=5s")...)
-	p.says("waiting for z")
+	p.says("lock z: held by")
 	time.Sleep(2 * supervise.MaxKillGrace) // what the Locker allows beyond --max-hold
 	if err := h.Release(expect.Context(t)); err != nil {
 		t.Fatal(err)
