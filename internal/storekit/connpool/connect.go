@@ -29,8 +29,8 @@ func (p *Pool[C]) check() {
 	}
 }
 
-// probe reports whether the doubtful attempt m should go on, and otherwise ends it. A slow server
-// answers what it owes before the probe. A server that does not answer may have a successor elsewhere.
+// probe reports whether the doubtful attempt m should go on, and otherwise ends it. A slow server mostly
+// answers what it owes along with the probe. A server that does not answer may have a successor elsewhere.
 func (p *Pool[C]) probe(ctx context.Context, m *member[C], haste time.Duration) bool {
 	limited, cancel := context.WithTimeout(ctx, probeWaits*haste)
 	defer cancel()
@@ -43,8 +43,10 @@ func (p *Pool[C]) probe(ctx context.Context, m *member[C], haste time.Duration) 
 	defer p.settleAndUnlock()
 	now := time.Now()
 	p.pace.noteSlowness(took, now)
-	inVain := unanswered && !p.mayTryAnyway(now)
-	if ctx.Err() != nil || inVain || !p.isStuck(now) {
+	if p.pace.isLate(took) { // probes are new connections too
+		p.retryAt = now.Add(retryAfter)
+	}
+	if ctx.Err() != nil || !p.mayLogIn(took, unanswered, now) || !p.isStuck(now) {
 		p.attempts = without(p.attempts, m)
 		return false
 	}
@@ -58,11 +60,17 @@ func (p *Pool[C]) probe(ctx context.Context, m *member[C], haste time.Duration) 
 
 // The methods below need p.mu.
 
-// mayTryAnyway reports whether a login may follow a probe without an answer. A second login at the same
-// server would only queue behind the first.
-func (p *Pool[C]) mayTryAnyway(now time.Time) bool {
+// mayLogIn reports whether a login may follow a probe that took the given time, or had no answer.
+//
+// Only a prompt answer shows that silent connections are dead. Redis 7 reads no request while new
+// connections wait, so further logins would keep a slow server from answering at all.
+func (p *Pool[C]) mayLogIn(took time.Duration, unanswered bool, now time.Time) bool {
 	loggingIn := slices.ContainsFunc(p.attempts, func(m *member[C]) bool { return !m.probes })
-	if loggingIn && !p.config.FailsOver {
+	addsToLoad := loggingIn || p.pace.rests(now)
+	if !unanswered {
+		return !addsToLoad || !p.pace.isLate(took)
+	}
+	if addsToLoad && !p.config.FailsOver {
 		return false
 	}
 	return now.Sub(p.triedAnyway) >= tryAnywayEvery && p.pace.slowness(now) == 0
@@ -117,6 +125,9 @@ func (p *Pool[C]) isStuck(now time.Time) bool {
 
 // mayRetry reports whether the last attempt is old enough for another, whatever has become of it.
 func (p *Pool[C]) mayRetry(haste time.Duration, now time.Time) bool {
+	if now.Before(p.retryAt) {
+		return false
+	}
 	if len(p.attempts) == 0 {
 		return p.last.Err == nil || now.Sub(p.last.Began) >= haste
 	}
@@ -139,7 +150,9 @@ func (p *Pool[C]) connectForWaiters() {
 		return
 	}
 	now := time.Now()
-	p.pace.noteWaiters(now)
+	if len(p.open) > 0 { // the wait for the first connection says nothing about the need for more
+		p.pace.noteWaiters(now)
+	}
 	first := p.waiters[0]
 	missing := min(len(p.waiters), p.shortage(first.urgent, now))
 	for missing > 0 {

@@ -136,9 +136,11 @@ func (c *watched) silence() time.Duration {
 func TestGet_ManyPoolsAndASlowServer_NoConnectionIsReplaced(t *testing.T) {
 	const ms = time.Millisecond
 	for name, s := range map[string]slowdown{
-		"20 logins stall it for 3 s":       {login: 150 * ms, longest: 4 * time.Second},
-		"the first answer is already late": {login: 700 * ms, stall: 400 * ms, longest: 15 * time.Second},
-		"probes get no answer at first":    {login: 700 * ms, stall: 6 * time.Second, longest: 20 * time.Second},
+		"20 logins stall it for 3 s":       {login: 150 * ms, lasts: 15 * time.Second, longest: 4 * time.Second, logins: 60},
+		"the first answer is already late": {login: 700 * ms, stall: 400 * ms, lasts: 15 * time.Second, longest: 15 * time.Second, logins: 60},
+		"probes get no answer at first":    {login: 700 * ms, stall: 6 * time.Second, lasts: 15 * time.Second, longest: 20 * time.Second, logins: 60},
+		"logins come before requests":      {login: 500 * ms, stall: 1500 * ms, acceptsFirst: true, lasts: 45 * time.Second, longest: 25 * time.Second, logins: 80},
+		"and so do probes":                 {login: 700 * ms, stall: 600 * ms, acceptsFirst: true, lasts: 45 * time.Second, longest: 25 * time.Second, logins: 80},
 	} {
 		t.Run(name, func(t *testing.T) { virtualtime.Test(t, s.run) })
 	}
@@ -146,17 +148,25 @@ func TestGet_ManyPoolsAndASlowServer_NoConnectionIsReplaced(t *testing.T) {
 
 // slowdown is a server that becomes 20 times slower while 20 Pools are busy.
 type slowdown struct {
-	login   time.Duration // of the slow server; a request takes it half a millisecond
-	stall   time.Duration // before its first answer
+	login        time.Duration // of the slow server; a request takes it half a millisecond
+	stall        time.Duration // before its first answer
+	lasts        time.Duration // after the stall
+	acceptsFirst bool          // like Redis 7, it reads no request while a new connection waits
+
 	longest time.Duration // that a request may take
+	logins  int64         // at most
 }
 
 func (s slowdown) run(t *testing.T) {
 	const pools, few = 20, 4
-	var server serialServer
+	server := new(serialServer)
+	acceptor := server
+	if s.acceptsFirst {
+		acceptor = new(serialServer)
+	}
 	var slow atomic.Bool
 	var logins, longest atomic.Int64
-	work := func(ctx context.Context, d time.Duration) time.Duration {
+	work := func(ctx context.Context, server *serialServer, d time.Duration) time.Duration {
 		if !slow.Load() {
 			d /= 20
 		}
@@ -165,16 +175,27 @@ func (s slowdown) run(t *testing.T) {
 		}
 		return 0
 	}
+	request := func(ctx context.Context) time.Duration {
+		began := time.Now()
+		for s.acceptsFirst && ctx.Err() == nil && acceptor.enqueue(0) > 0 {
+			backoff.Sleep(ctx, acceptor.enqueue(0))
+		}
+		work(t.Context(), server, time.Millisecond/2)
+		return time.Since(began)
+	}
 	var all []*Pool[*watched]
 	for range pools {
 		p := New(Config[*watched]{
 			Connect: func(ctx context.Context, _ bool) (*watched, error) {
 				logins.Add(1)
-				work(ctx, s.login)
+				work(ctx, acceptor, s.login)
+				if s.acceptsFirst {
+					request(ctx)
+				}
 				return new(watched), ctx.Err()
 			},
 			Costly:  func() bool { return true },
-			Probe:   func(ctx context.Context) time.Duration { return work(ctx, s.login/50) },
+			Probe:   func(ctx context.Context) time.Duration { return work(ctx, acceptor, s.login/50) },
 			Close:   func(*watched) {},
 			AsGood:  func(_, _ *watched) bool { return true },
 			Silence: (*watched).silence, Silent: func(*watched, bool) {},
@@ -183,14 +204,14 @@ func (s slowdown) run(t *testing.T) {
 		defer p.Close()
 		c, err := p.Get(t.Context(), false)
 		expect.OK(t, err)
-		work(t.Context(), time.Millisecond/2)
+		request(t.Context())
 		p.Put(c)
 		all = append(all, p)
 	}
 	slow.Store(true)
 	logins.Store(0)
-	server.enqueue(s.stall)
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second+s.stall)
+	acceptor.enqueue(s.stall)
+	ctx, cancel := context.WithTimeout(t.Context(), s.stall+s.lasts)
 	defer cancel()
 	var callers sync.WaitGroup
 	for i := range pools * 8 {
@@ -202,14 +223,14 @@ func (s slowdown) run(t *testing.T) {
 					return
 				}
 				c.asked.Store(new(time.Now()))
-				longest.Store(max(longest.Load(), int64(work(t.Context(), time.Millisecond/2))))
+				longest.Store(max(longest.Load(), int64(request(ctx))))
 				c.asked.Store(nil)
 				p.Put(c)
 			}
 		})
 	}
 	callers.Wait()
-	if n, took := logins.Load(), time.Duration(longest.Load()); n > pools*(few-1) || took > s.longest {
+	if n, took := logins.Load(), time.Duration(longest.Load()); n > s.logins || took > s.longest {
 		t.Errorf("%d logins, and a request took %v", n, took)
 	}
 	time.Sleep(time.Minute) // for the attempts to end

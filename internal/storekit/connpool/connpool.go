@@ -92,6 +92,7 @@ type Pool[C comparable] struct {
 	last        Outcome
 	failures    int       // attempts that have failed in a row
 	triedAnyway time.Time // see tryAnywayEvery
+	retryAt     time.Time // no doubtful attempt begins before it
 	pace        pace
 	checker     *time.Timer // calls check
 	checking    bool        // checker is armed
