@@ -1,20 +1,39 @@
 package etcd
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
-// How many keys a claim reads from each end of its queue.
+// readScope says which keys of its queue a claim reads. If they do not decide whether it fits, it
+// reads all keys from then on.
+type readScope uint8
+
 const (
-	endKeys = 10
-	allKeys = 0 // for a shared lock or a slot, or if other programs have many keys there
+	bothEnds      readScope = iota // endKeys from each end
+	allButReaders                  // and the oldest reader, who may be the holder
+	allKeys
 )
+
+const endKeys = 10
+
+func scopeOf(others int) readScope {
+	switch others {
+	case 0:
+		return bothEnds
+	case driver.Any:
+		return allButReaders
+	}
+	return allKeys
+}
 
 // view is the state of a queue as a transaction read it.
 type view struct {
@@ -23,32 +42,40 @@ type view struct {
 	first, last *mvccpb.KeyValue   // among the claims before own
 	before      []*mvccpb.KeyValue // the claims before own that were read, in order
 	keys        int64              // the number of keys in the queue's range
-	truncated   bool               // claims before own may exist that were not read
+	truncated   bool               // claims before own that were not read may keep it out
 }
 
 // reads returns the operations whose answers make a view.
 func (cs *claimState) reads(st *store) []clientv3.Op {
-	queue := func(order clientv3.SortOrder) clientv3.Op {
-		return clientv3.OpGet(cs.queue, clientv3.WithRange(queueEnd(cs.queue)),
-			clientv3.WithSort(clientv3.SortByCreateRevision, order),
-			clientv3.WithLimit(cs.readLimit), clientv3.WithMaxCreateRev(max(cs.rev-1, 0)))
+	const noLimit = 0
+	older := func(from, end string, order clientv3.SortOrder, limit int64) clientv3.Op {
+		return clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithSort(clientv3.SortByCreateRevision, order),
+			clientv3.WithLimit(limit), clientv3.WithMaxCreateRev(max(cs.rev-1, 0)))
+	}
+	var head, tail clientv3.Op
+	switch end := queueEnd(cs.queue); cs.scope {
+	case bothEnds:
+		head = older(cs.queue, end, clientv3.SortAscend, endKeys)
+		tail = older(cs.queue, end, clientv3.SortDescend, endKeys)
+	case allButReaders:
+		head = older(cs.queue, cs.stem(), clientv3.SortAscend, noLimit)
+		tail = older(cs.stem(), end, clientv3.SortAscend, 1)
+	case allKeys:
+		head = older(cs.queue, end, clientv3.SortAscend, noLimit)
+		tail = clientv3.OpGet(cs.key, clientv3.WithCountOnly()) // a placeholder
 	}
 	wait := cs.lock
 	if cs.wait != nil {
 		wait = cs.wait
 	}
-	tail := clientv3.OpGet(cs.key, clientv3.WithCountOnly()) // a placeholder: the ascending read returns all keys
-	if cs.readLimit != allKeys {
-		tail = queue(clientv3.SortDescend)
-	}
 	return []clientv3.Op{
 		clientv3.OpGet(cs.key), clientv3.OpGet(st.epochKey(cs.lock.id)), clientv3.OpGet(st.epochKey(wait.id)),
-		queue(clientv3.SortAscend), tail,
+		head, tail,
 	}
 }
 
 // viewOf parses the answers to the operations of reads, which are the last in res.
-func viewOf(res *pb.TxnResponse) view {
+func (cs *claimState) viewOf(res *pb.TxnResponse) view {
 	var reads [5]*pb.RangeResponse
 	for i := range reads {
 		reads[i] = res.Responses[len(res.Responses)-len(reads)+i].GetResponseRange()
@@ -64,6 +91,10 @@ func viewOf(res *pb.TxnResponse) view {
 	}
 	head := reads[3] // the oldest keys, in ascending order
 	tail := reads[4] // the newest keys, in descending order
+	if cs.scope == allButReaders {
+		head, v.truncated = mergeReader(head, tail)
+		tail = new(pb.RangeResponse)
+	}
 	before := func(kv *mvccpb.KeyValue) bool {
 		older := v.own == nil || kv.CreateRevision < v.own.CreateRevision
 		return isClaim(kv) && older
@@ -86,8 +117,17 @@ func viewOf(res *pb.TxnResponse) view {
 		v.first = v.last
 	}
 	v.keys = head.Count
-	v.truncated = v.last == nil && tail.More
+	v.truncated = v.truncated || v.last == nil && tail.More
 	return v
+}
+
+// mergeReader adds the oldest reader to the other keys of a queue. The remaining readers matter
+// only to a slot, which limits the number of holders.
+func mergeReader(others, readers *pb.RangeResponse) (all *pb.RangeResponse, truncated bool) {
+	all = &pb.RangeResponse{Kvs: slices.Concat(others.Kvs, readers.Kvs), Count: others.Count + readers.Count}
+	slices.SortFunc(all.Kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
+	hasSlot := slices.ContainsFunc(all.Kvs, func(kv *mvccpb.KeyValue) bool { return slot.Is(othersOf(kv.Value)) })
+	return all, hasSlot && readers.More
 }
 
 // fits reports whether the claim may hold the lock beside all earlier claims. Their number must
@@ -118,22 +158,16 @@ func (cs *claimState) fits(v view) (fits bool, ahead string) {
 // chooseSlot reports whether another claim's key contains the same slot number. If so, or if the
 // claim has not written a number yet, it sets cs.slot to a free number.
 func (cs *claimState) chooseSlot(queue []*mvccpb.KeyValue) (conflict bool) {
-	taken := slot.Taken{}
-	turn := 0 // how many earlier claims are choosing a number at the same time
+	var others slot.Survey
 	for _, kv := range queue {
-		if !isClaim(kv) || string(kv.Key) == cs.key {
-			continue
-		}
-		known := len(taken)
-		addSlot(taken, kv.Value)
-		choosing := len(taken) == known // the key contains no number, or a duplicate
-		if choosing && kv.CreateRevision < cs.rev {
-			turn++
+		if isClaim(kv) && string(kv.Key) != cs.key {
+			ttl, _, _ := strings.Cut(string(kv.Value), " ")
+			others.Add(ttl, kv.CreateRevision < cs.rev)
 		}
 	}
-	conflict = taken[cs.slot]
+	conflict = others.Has(cs.slot)
 	if conflict || cs.attachRev == 0 {
-		cs.slot = taken.Free(cs.others+1, turn)
+		cs.slot = others.Choose(cs.others + 1)
 	}
 	return conflict
 }

@@ -50,7 +50,7 @@ const (
 // Detach read its key, revision and record concurrently.
 type claimState struct {
 	queue, key string // every key of the queue begins with queue
-	id         string // the claim's ID, if key is reused and so contains an earlier claim's
+	id         string // the claim's ID, if key does not contain it: it is reused, or a reader's
 	reuse      keyReuse
 	owner      string
 	others     int // see driver.Claim
@@ -69,10 +69,10 @@ type claimState struct {
 	slot      int       // the slot number, if the lock is a semaphore
 	granted   time.Time // when the last request to attach the key was made
 
-	readLimit int64            // endKeys or allKeys
-	ahead     string           // the preceding key; for shared locks and slots see fits
-	seen      int64            // the revision at which ahead was read
-	watch     *transport.Watch // on ahead
+	scope readScope
+	ahead string           // the preceding key; for shared locks and slots see fits
+	seen  int64            // the revision at which ahead was read
+	watch *transport.Watch // on ahead
 
 	late        []*transport.Request // requests that may still be carried out and create the key
 	unread      bool                 // such a request may have been carried out, but its answer was not read
@@ -84,19 +84,23 @@ type claimState struct {
 
 func (st *store) newClaimState(c *driver.Claim, l *lease) *claimState {
 	queue := st.queueOf(c.Name)
-	keyID, reuse := st.keys.get(queue, c.ID)
-	cs := &claimState{
-		queue: queue, key: queue + keyID, reuse: reuse,
-		owner: c.Owner, others: c.Others, ttl: c.TTL,
-		lock: l, readLimit: endKeys,
-	}
-	if c.Others > 0 {
-		cs.readLimit = allKeys
-	}
+	cs := &claimState{queue: queue, owner: c.Owner, others: c.Others, ttl: c.TTL, lock: l, scope: scopeOf(c.Others)}
+	stem := cs.stem()
+	keyID, reuse := st.keys.get(stem, c.ID[len(stem)-len(queue):])
+	cs.key = stem + keyID
+	cs.reuse = reuse
 	if keyID != c.ID {
 		cs.id = c.ID
 	}
 	return cs
+}
+
+// stem returns the start of the claim's key, which the keys of all claims of its kind share.
+func (cs *claimState) stem() string {
+	if cs.others == driver.Any {
+		return cs.queue + readerMark
+	}
+	return cs.queue
 }
 
 // hasInFlight reports whether a request that creates the key may still be carried out. It moves
@@ -214,7 +218,8 @@ func (st *store) forget(claims []*driver.Claim) {
 		if cs, ok := c.Data.(*claimState); ok && finished {
 			if cs.reuse == keyReusable {
 				cs.reuse = keyRecycled
-				st.keys.put(cs.queue, strings.Clone(cs.key[len(cs.queue):]))
+				stem := cs.stem()
+				st.keys.put(stem, strings.Clone(cs.key[len(stem):]))
 			}
 			cs.leave()
 			st.revokeOwnLease(cs)

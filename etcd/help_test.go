@@ -148,7 +148,7 @@ func TestFormatOthers(t *testing.T) {
 		read := parseRecord(&mvccpb.KeyValue{Value: []byte(value), Lease: 10})
 		owner, ttl := read.owner, read.ttl
 		taken := slot.Taken{}
-		addSlot(taken, []byte(value))
+		taken.Add(strings.Fields(value)[0])
 		if value != test.want || read.String() != value || othersOf([]byte(value)) != test.others || owner != "web#1:4711+3" || ttl != 10*time.Second || taken[1] != (test.mark != "") {
 			t.Errorf("%q, read as %d others, %q, %v, the slots %v; want %q", value, othersOf([]byte(value)), owner, ttl, taken, test.want)
 		}

@@ -76,7 +76,7 @@ func FuzzRecord(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		addSlot(slot.Taken{}, value)
+		slot.Taken{}.Add(string(value))
 		if r := parseRecord(&mvccpb.KeyValue{Value: value, Lease: 10}); !strings.HasSuffix(string(value), r.owner) {
 			t.Errorf("owner %q is not in %q", r.owner, value)
 		}

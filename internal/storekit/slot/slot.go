@@ -35,6 +35,31 @@ func (t Taken) Free(n, turn int) int {
 	return free[turn%len(free)]
 }
 
+// Survey is what a claim has read of the other entries. The zero value is ready.
+type Survey struct {
+	taken    Taken
+	choosing int // earlier entries without a number of their own
+}
+
+// Add adds an entry's text: see [Taken.Add]. earlier says that it came before the claim.
+func (s *Survey) Add(text string, earlier bool) {
+	if s.taken == nil {
+		s.taken = Taken{}
+	}
+	known := len(s.taken)
+	s.taken.Add(text)
+	if earlier && len(s.taken) == known {
+		s.choosing++
+	}
+}
+
+// Has reports whether an entry has the number.
+func (s *Survey) Has(number int) bool { return s.taken[number] }
+
+// Choose returns one of n numbers that no entry has. It leaves the lowest to earlier claims that
+// are choosing at the same time.
+func (s *Survey) Choose(n int) int { return s.taken.Free(n, s.choosing) }
+
 // Mark returns the text for a number in an entry.
 func Mark(number int) string { return "#" + strconv.Itoa(number) }
 
