@@ -28,10 +28,11 @@ type session struct {
 
 	prunes atomic.Int32 // calls of prune that have not returned
 
-	mu         sync.Mutex
-	locks      map[*claimState]driver.Instant // its locks; for released ones, the end of MinHold
-	containers map[string]bool                // see pruneLater
-	failed     bool                           // the locks know that the session has ended
+	mu          sync.Mutex
+	locks       map[*claimState]driver.Instant // its locks; for released ones, the end of MinHold
+	containers  map[string]bool                // see pruneLater
+	leadingRuns map[string]readerRun           // by queue: see joinAsReader
+	failed      bool                           // the locks know that the session has ended
 }
 
 // ended returns the error for a session that has ended.
@@ -132,10 +133,10 @@ func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration)
 // usable waits for a connection.
 func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error) {
 	st.fresh.CompareAndSwap(s, nil)
-	ctx, cancel := context.WithTimeout(ctx, zkclient.RequestTimeout)
-	defer cancel()
 	connectedAt, err := s.AwaitConnected(ctx)
 	if err == nil && (connectedAt.Sub(s.ConfirmedAt()) > 0 || !idle && s.age() >= s.ttl*2/3) {
+		ctx, cancel := context.WithTimeout(ctx, zkclient.RequestTimeout)
+		defer cancel()
 		err = s.barrier(ctx) // proves that the session existed when the connection or a stall began
 		if err == nil && idle {
 			st.client.Repin(ctx)

@@ -27,6 +27,8 @@ const (
 // servers, as one. For that it holds replies back until the client has sent all that it can
 // without them. A client that stalls in the middle of a pipeline adds one to the count.
 type proxy struct {
+	bytes atomic.Int64 // in both directions
+
 	mu          sync.Mutex
 	answered    int // the length of the longest chain whose last reply was delivered
 	delayUntil  int // the value of answered from which replies pass at once
@@ -90,6 +92,7 @@ func (p *proxy) forward(ctx context.Context, client net.Conn, addr string) {
 	go func() {
 		defer server.Close()
 		readAll(client, func(data []byte) {
+			p.bytes.Add(int64(len(data)))
 			chain.Store(int64(p.noteTraffic() + 1))
 			server.Write(data)
 		})
@@ -97,6 +100,7 @@ func (p *proxy) forward(ctx context.Context, client net.Conn, addr string) {
 	go func() {
 		defer close(replies)
 		readAll(server, func(data []byte) {
+			p.bytes.Add(int64(len(data)))
 			p.noteTraffic()
 			replies <- reply{bytes.Clone(data), int(chain.Load()), time.Now()}
 		})

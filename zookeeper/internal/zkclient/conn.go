@@ -321,14 +321,16 @@ func (c *call) wait(ctx context.Context) error {
 		return c.err
 	default:
 	}
-	late := time.NewTimer(RequestTimeout)
-	defer late.Stop()
+	var late <-chan time.Time
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > RequestTimeout {
+		late = time.After(RequestTimeout)
+	}
 	select {
 	case <-c.done:
 		return c.err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-late.C:
+	case <-late:
 		return ErrTimeout
 	}
 }
