@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,22 +16,19 @@ import (
 // long as the connection is the same.
 func (p *claimState) takeSlot(ctx context.Context) error {
 	return p.s.OnOneConn(ctx, func() error {
-		var taken slot.Taken
-		var err error
-		if len(p.predecessors) > 0 { // otherwise the first number is usually free
-			if taken, err = p.slots(ctx); err != nil {
-				return err
-			}
+		others, err := p.slotsOf(ctx, slices.Collect(maps.Keys(p.predecessors)))
+		if err != nil {
+			return err
 		}
 		ttl, owner, _ := strings.Cut(p.data, " ")
 		ttl, _, _ = strings.Cut(ttl, "#")
 		for range 10 {
-			p.slot = taken.Free(p.others+1, len(p.predecessors))
+			p.slot = others.Choose(p.others + 1)
 			p.data = ttl + slot.Mark(p.slot) + " " + owner
 			if err = p.write(ctx); err != nil {
 				return err
 			}
-			if taken, err = p.slots(ctx); err != nil || !taken[p.slot] {
+			if others, err = p.slots(ctx); err != nil || !others.Has(p.slot) {
 				return err
 			}
 		}
@@ -39,22 +37,27 @@ func (p *claimState) takeSlot(ctx context.Context) error {
 }
 
 // slots returns the slot numbers of the other nodes in the queue.
-func (p *claimState) slots(ctx context.Context) (slot.Taken, error) {
+func (p *claimState) slots(ctx context.Context) (*slot.Survey, error) {
 	names, err := p.s.Children(ctx, p.parent)
 	if err != nil {
 		return nil, err
 	}
+	return p.slotsOf(ctx, names)
+}
+
+// slotsOf returns the slot numbers of the nodes with these names, apart from the claim's own.
+func (p *claimState) slotsOf(ctx context.Context, names []string) (*slot.Survey, error) {
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return !slot.Is(othersOf(name)) || p.parent+"/"+name == p.node
 	})
-	nodes, err := p.s.GetAll(ctx, childPaths(p.parent, names))
+	nodes, err := p.s.GetAllCached(ctx, childPaths(p.parent, names))
 	if err != nil {
 		return nil, err
 	}
-	taken := slot.Taken{}
+	others := new(slot.Survey)
 	for _, n := range nodes {
 		ttl, _, _ := strings.Cut(n.Data, " ")
-		taken.Add(strings.TrimSuffix(ttl, revoked))
+		others.Add(strings.TrimSuffix(ttl, revoked), p.behind(n.Stat))
 	}
-	return taken, nil
+	return others, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -21,6 +22,7 @@ type Watcher struct {
 	fired   chan struct{}
 	once    sync.Once
 	deleted atomic.Bool
+	read    atomic.Pointer[Pending[Node]] // see GetAllCached
 }
 
 // Path returns the path of the watched node.
@@ -76,6 +78,48 @@ func (r request[T]) watch(ctx context.Context, s *Session, path string) (none T,
 // Watch is Get with a watcher for the node's next change.
 func (s *Session) Watch(ctx context.Context, path string) (Node, *Watcher, error) {
 	return getNode(path).watch(ctx, s, path)
+}
+
+// GetAllCached is GetAll for nodes that are read again and again. It leaves a watch on each, and reads a
+// node again only after that has fired. A server sends the event before any later reply that shows the
+// change, so on one connection the result is as new as the last reply before the call.
+func (s *Session) GetAllCached(ctx context.Context, paths []string) ([]Node, error) {
+	sc, err := s.awaitConn(ctx, failFast)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", driver.ErrUnavailable, err)
+	}
+	reads := make([]*Pending[Node], len(paths))
+	for i, path := range paths {
+		reads[i] = sc.cachedRead(path)
+	}
+	all := make([]Node, len(paths))
+	for i, p := range reads {
+		var readErr error
+		if all[i], readErr = p.Await(ctx); readErr == nil {
+			continue
+		}
+		p.watch.Drop()
+		if !errors.Is(readErr, zk.ErrNoNode) {
+			err = readErr
+		}
+	}
+	return all, err
+}
+
+// cachedRead returns a read of path whose watch has not fired. It sends one if there is none.
+func (sc *serverConn) cachedRead(path string) *Pending[Node] {
+	var p *Pending[Node]
+	sc.mu.Lock()
+	for _, w := range sc.watches[path] { // an event removes them all
+		p = cmp.Or(p, w.read.Load())
+	}
+	sc.mu.Unlock()
+	if p == nil {
+		w := &Watcher{sc: sc, path: path, fired: make(chan struct{})}
+		p = getNode(path).send(sc, w)
+		w.read.Store(p)
+	}
+	return p
 }
 
 // WatchChildren is Children with a watcher for the next child that comes or goes.
