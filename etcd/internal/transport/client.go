@@ -28,6 +28,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/taskgroup"
@@ -48,9 +49,10 @@ type Client struct {
 	keepAlives keepAliveSender
 	watches    watches
 
-	life context.Context // canceled by Close
-	end  context.CancelFunc
-	bg   taskgroup.Group
+	life    context.Context // canceled by Close
+	end     context.CancelFunc
+	bg      taskgroup.Group
+	senders *workerpool.Pool[func()]
 }
 
 // Dial connects to the cluster to which most endpoints belong. It uses only the endpoints, the TLS
@@ -112,6 +114,7 @@ func newClient(client *clientv3.Client, prefix string) *Client {
 	}
 	c.watches.backoff = backoff.Exponential{Min: 500 * time.Millisecond, Max: 8 * time.Second}
 	c.life, c.end = context.WithCancel(context.Background())
+	c.senders = newSenders(c.life)
 	return c
 }
 

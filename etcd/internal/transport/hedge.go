@@ -8,6 +8,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/rtt"
+	"github.com/interlock-go/lock/internal/base/workerpool"
 )
 
 const (
@@ -39,6 +40,12 @@ func (r *Request) InFlight() bool { return r.open.Load() > 0 }
 // once the call has returned and InFlight has been false, so ask in that order.
 func (r *Request) Unread() bool { return r.unread.Load() > 0 }
 
+// newSenders returns the goroutines for the copies of requests. A new one would have to grow its
+// stack for gRPC, which costs a tenth of a request's time in the client.
+func newSenders(life context.Context) *workerpool.Pool[func()] {
+	return workerpool.New(life, func(send func()) { send() })
+}
+
 // hedge sends a request, and another copy of it whenever the answer is late: a frozen
 // server keeps its connection open but does not answer. The client sends each copy to the
 // next server. The first answer counts. The other copies are not cancelled, so that their
@@ -61,7 +68,7 @@ func (c *Client) hedge[T any](ctx context.Context, req *Request, send func(conte
 		generation = c.connector.generation()
 		req.sent.Add(1)
 		req.open.Add(1)
-		c.bg.Go(func() {
+		c.senders.Go(c.bg.Add(func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestTimeout)
 			defer cancel()
 			defer context.AfterFunc(c.life, cancel)()
@@ -80,7 +87,7 @@ func (c *Client) hedge[T any](ctx context.Context, req *Request, send func(conte
 				answered()
 			}
 			answers <- answer{res, err}
-		})
+		}))
 	}
 	start()
 	late := max(req.minDelay, c.latency.hedgeDelay())

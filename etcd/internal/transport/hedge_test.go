@@ -13,10 +13,15 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
 
+// hedger returns a Client that has only what hedge needs.
+func hedger(life context.Context) *Client {
+	return &Client{life: life, hedging: make(chan struct{}, maxHedged), senders: newSenders(life)}
+}
+
 // hedgeAtOnce makes n requests at once, and returns how many were sent, with their copies.
 func hedgeAtOnce(t *testing.T, n int, delay func(number int64) time.Duration) int64 {
 	life, end := context.WithCancel(t.Context())
-	c := &Client{life: life, hedging: make(chan struct{}, maxHedged)}
+	c := hedger(life)
 	defer c.bg.Close()
 	defer end()
 	c.latency.observe(10 * time.Millisecond)
@@ -71,7 +76,7 @@ func TestRequest_FirstCopyEndsAfterTheCall(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				c, req := &Client{life: t.Context(), hedging: make(chan struct{}, maxHedged)}, new(Request)
+				c, req := hedger(t.Context()), new(Request)
 				_, err := c.hedge(t.Context(), req, func(context.Context) (bool, error) {
 					if req.Copies() > 1 {
 						return true, nil

@@ -13,17 +13,23 @@ type Group struct {
 }
 
 // Go runs f on a goroutine of its own. Close waits for it, unless Close was called before.
-func (g *Group) Go(f func()) {
+func (g *Group) Go(f func()) { go g.Add(f)() }
+
+// Add is Go for a caller that has its own goroutines. The caller must run the result once.
+func (g *Group) Add(f func()) (task func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
-		go f()
-		return
+		return f
 	}
-	g.wg.Go(f)
+	g.wg.Add(1)
+	return func() {
+		defer g.wg.Done()
+		f()
+	}
 }
 
-// Close waits for all functions that Go has started.
+// Close waits for all functions of Go and Add.
 func (g *Group) Close() {
 	g.mu.Lock()
 	g.closed = true
