@@ -135,6 +135,9 @@ type Claim struct {
 	Fenced bool          // a fencing token is wanted
 	Queue  bool          // the caller will wait, so the store may keep a place for it
 
+	// Waited is how long the caller had queued behind other callers of its Locker when the claim began.
+	Waited time.Duration
+
 	// Others is how many may have the lock beside this claim: 0 for an exclusive lock,
 	// n-1 for one of n slots, Any for a shared lock. It is 0 unless Guarantees has Slots
 	// or Shared. One rule covers all: a claim gets the lock if the number of holders is

@@ -142,7 +142,7 @@ func (*store) DistinctTTLs() int { return maxTTLs }
 
 // MaxCalls returns how many calls may be under way to distant servers. gRPC sends them over
 // one connection.
-func (*store) MaxCalls() int { return 32 }
+func (*store) MaxCalls(string) int { return 32 }
 
 // Do implements [driver.Store]. One transaction takes or frees the locks of all claims.
 // Another follows for claims that the first could not settle. The Data of a claim that has

@@ -37,7 +37,7 @@ var (
 )
 
 // MaxCalls returns how many calls may be under way when the round trip is long. Each needs a connection.
-func (*store) MaxCalls() int { return 16 }
+func (*store) MaxCalls(string) int { return 16 }
 
 func (o Options) check(database string) error {
 	name := cmp.Or(o.Collection, defaultCollection)

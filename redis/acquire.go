@@ -118,10 +118,11 @@ func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
 	if e.wakeup != nil {
 		c.State = driver.Queued
 		c.Again = redisconn.LookAgain(c.Left, waitersAhead)
+		if e.poller != nil {
+			c.Again = e.poller.Pause(c, value, c.Left, waitersAhead)
+		}
 		if s.keyspace.Raw {
-			c.Again = redisconn.RawPollDelay(c.Left)
-		} else if e.polls > 0 { // back off: an early release is seen soon, and a long wait costs few requests
-			c.Again = min(redisconn.LookOften(c.Left), time.Duration(e.polls)*pollStep)
+			c.Again = max(c.Again, s.foreign.Yield(c, value, c.Left))
 		}
 	}
 }

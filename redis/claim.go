@@ -12,7 +12,7 @@ type claimState struct {
 	wakeup       chan struct{}           // gets a value when the waiter should ask again; nil if the claim never queued
 	slot         string                  // "#" and the number of a slot that was granted
 	granted      int64                   // the time in the member of a reader or slot: see scripts_shared.go
-	polls        int32                   // how many Takes in a row have queued without a subscription
+	poller       *redisconn.Poller       // set if the last Take has queued without a subscription
 	unanswered   bool                    // a Take had no answer: a copy of it may come late
 	written      bool                    // the server has granted a Take that did not count
 	confirmedTTL atomic.Int64            // that of the last grant or renewal that counted

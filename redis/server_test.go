@@ -86,7 +86,7 @@ func (c claim) queue(t testing.TB) {
 		if err := c.Take(t.Context()); !errors.Is(err, expect.ErrHeld) {
 			t.Fatalf("a waiter: state %d, %v", c.State, err)
 		}
-		if c.s.entry(c).polls > 0 { // it has no subscription yet
+		if c.s.entry(c).poller != nil { // it has no subscription yet
 			c.s.Wait(t.Context(), &c.Claim.Claim)
 			return false
 		}

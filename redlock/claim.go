@@ -35,6 +35,7 @@ type claimState struct {
 	over      bool           // Free has begun, so nothing may stay on the servers
 	freed     int            // how many servers held the lock until it was freed there
 	lossCheck lossCheckState // see finishRelease
+	poller    redisconn.Poller
 	splits    int            // consecutive requests after which no claim had a majority
 	expiry    driver.Instant // when all that the servers store for the claim has expired
 	nodes     []nodeState

@@ -68,7 +68,7 @@ func (w *sweeper) add(states ...*claimState) {
 // canOverlap reports whether a further request may begin. Releases get half of the store's
 // calls. w.mu is held.
 func (w *sweeper) canOverlap() bool {
-	return !w.closed && !w.failing && w.rtt.Min() >= distantRTT && w.running < w.node.s.MaxCalls()/2
+	return !w.closed && !w.failing && w.rtt.Min() >= distantRTT && w.running < w.node.s.MaxCalls("")/2
 }
 
 // put adds the claims that the server still has to free, unless they are in the list. w.mu

@@ -29,6 +29,8 @@ type store struct {
 	taking   atomic.Int64 // requests for locks that are under way
 	readOnly bool         // a new connection writes no mark
 
+	foreign redisconn.ForeignTurns
+
 	minorityWait time.Duration // how long a round waits for the rest once a majority has answered
 
 	life          context.Context
@@ -61,7 +63,7 @@ func (s *store) Traits() driver.Traits {
 
 // MaxCalls lets calls to distant servers overlap, each on connections of its own. Two of a pool are
 // left for renewals and for a request that still hangs.
-func (s *store) MaxCalls() int {
+func (s *store) MaxCalls(string) int {
 	calls := 16
 	for _, n := range s.nodes {
 		calls = min(calls, n.client.base.Options().PoolSize-2)

@@ -13,7 +13,11 @@ import (
 	redsyncgoredis "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/ulid"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/testrig/expect"
 	_ "github.com/interlock-go/lock/redis"
 	_ "github.com/interlock-go/lock/redlock"
 )
@@ -74,4 +78,43 @@ func TestRedislock(t *testing.T) {
 	}
 	ours := open(t, "redis://"+client.Options().Addr+"?raw_keys=true&prefix=locks:&fencing=counter")
 	contend(t, theirs, interlock(ours, strings.TrimPrefix(key, "locks:")))
+}
+
+// How the pauses share a busy lock is tested in package redisconn.
+func TestRawKeys_Waiter_PausesOnlyForOtherLibraries(t *testing.T) {
+	t.Parallel()
+	for scheme, servers := range map[string]int{"redis": 1, "redlock": 3} {
+		t.Run(scheme, func(t *testing.T) {
+			t.Parallel()
+			theirs, hosts := startRedsync(t, servers)
+			url := scheme + "://" + hosts + "?raw_keys=true"
+			if servers > 1 {
+				url += "&quarantine=off&node_timeout=2s"
+			}
+			store, err := lock.OpenBackend(t.Context(), url)
+			expect.OK(t, err)
+			defer store.Close()
+			firstPause := func(holder side) (pause time.Duration) {
+				expect.OK(t, holder(expect.Context(t), func(ctx context.Context) error {
+					c := &driver.Claim{Op: driver.Take, Name: key, ID: ulid.New(), TTL: time.Minute, Queue: true, Sent: driver.Now()}
+					store.Do(ctx, []*driver.Claim{c})
+					if c.State != driver.Queued {
+						t.Errorf("the waiter's state is %d: %v", c.State, c.Err)
+					}
+					pause = c.Again
+					c.Op = driver.Free
+					store.Do(ctx, []*driver.Claim{c})
+					return nil
+				}))
+				return pause
+			}
+			const quick = 10 * time.Millisecond
+			if pause := firstPause(interlock(open(t, url), key)); pause > quick {
+				t.Errorf("a waiter pauses for %v behind Interlock", pause)
+			}
+			if pause := firstPause(theirs); pause < quick {
+				t.Errorf("a waiter pauses for only %v behind redsync", pause)
+			}
+		})
+	}
 }

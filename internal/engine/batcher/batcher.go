@@ -115,7 +115,9 @@ func (b *Batcher) laneOf(r *Request) *lane {
 	}
 	l, ok := b.lanes.Load(server)
 	if !ok {
-		l, _ = b.lanes.LoadOrStore(server, b.newLane())
+		added := b.newLane()
+		added.server = server
+		l, _ = b.lanes.LoadOrStore(server, added)
 	}
 	return l.(*lane)
 }

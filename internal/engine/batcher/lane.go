@@ -37,8 +37,9 @@ type lane struct {
 	store     driver.Store
 	batches   bool // a call may have several claims
 	limit     Limit
-	maxCalls  int           // MaxCalls of a Pipelined store, or 0
-	slowAge   time.Duration // slowCallAge or singleCallSlowAge
+	server    string             // see contract.Sharded
+	pipelined contract.Pipelined // nil unless calls may begin beyond limit
+	slowAge   time.Duration      // slowCallAge or singleCallSlowAge
 	orphan    func(owner any)
 	life      context.Context
 	workers   *workerpool.Pool[*call]
@@ -79,7 +80,7 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 		b.maxInline = int64(limit.Calls)
 	}
 	if p, ok := store.(contract.Pipelined); ok && !b.isLimited() {
-		b.maxCalls = p.MaxCalls()
+		b.pipelined = p
 	}
 	if limit.Calls == 1 {
 		b.slowAge = singleCallSlowAge

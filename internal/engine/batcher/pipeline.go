@@ -19,7 +19,10 @@ const (
 // as the network's round-trip time, since longer calls also waited at the server. Unless many releases
 // wait, the claims in flight exceed Limit.Calls full batches by at most one batch. b.mu is held.
 func (b *lane) canPipeline() bool {
-	if len(b.inFlight) >= b.maxCalls || len(b.inFlight) >= b.limit.Calls*int(b.rtt.Min()/callSpacing) {
+	if b.pipelined == nil || len(b.inFlight) >= b.limit.Calls*int(b.rtt.Min()/callSpacing) {
+		return false
+	}
+	if len(b.inFlight) >= b.pipelined.MaxCalls(b.server) {
 		return false
 	}
 	claims := 0

@@ -20,7 +20,7 @@ type distant struct {
 	claims, mostClaims int
 }
 
-func (*distant) MaxCalls() int { return 16 }
+func (*distant) MaxCalls(string) int { return 16 }
 
 func (s *distant) Do(_ context.Context, claims []*driver.Claim) {
 	s.count(1, len(claims))
@@ -72,8 +72,8 @@ func TestDo_DistantServerCostsOneRoundTrip(t *testing.T) {
 		if n := meanRoundTrips(t, s, open(t, s, 128, 2, nil), 32); n > 1.1 {
 			t.Errorf("a claim took %.2f round trips", n)
 		}
-		if s.most > s.MaxCalls() {
-			t.Errorf("%d calls at a time, but the store allows %d", s.most, s.MaxCalls())
+		if s.most > s.MaxCalls("") {
+			t.Errorf("%d calls at a time, but the store allows %d", s.most, s.MaxCalls(""))
 		}
 	})
 }

@@ -83,7 +83,7 @@ func Open(ctx context.Context, source Source, d *Dialect, o Options) (driver.Sto
 }
 
 // MaxCalls returns how many calls may be under way when the round trip is long. Each needs a connection.
-func (s *Store) MaxCalls() int { return max(s.table.dialect.maxCalls, s.Traits().Calls) }
+func (s *Store) MaxCalls(string) int { return max(s.table.dialect.maxCalls, s.Traits().Calls) }
 
 func (t *table) open(ctx context.Context, name string) (err error) {
 	if t.name, err = parseTableName(name); err != nil {

@@ -94,7 +94,7 @@ func NewOwnPool(client *goredis.Client, refuseEviction bool) *Pool {
 	p.conns = connpool.New(connpool.Config[*conn]{
 		Connect: p.connect, Close: (*conn).close, AsGood: p.isAsGood,
 		Silence: func(c *conn) time.Duration { return c.silence.length() }, Silent: (*conn).suspect,
-		Costly: func() bool { return p.probed.Load() != nil }, Probe: p.probe, FailsOver: o.Addr == FailoverAddr,
+		Costly: p.isCostly, Probe: p.probe, FailsOver: o.Addr == FailoverAddr,
 		Size: p.size, Few: fewConnections, Spare: 1, MaxIdle: capped(p.size, o.MaxIdleConns),
 		Pause: redialDelay, MaxFailures: maxFailures,
 	})
@@ -117,6 +117,18 @@ func capped[T int | time.Duration](n, limit T) T {
 // Prompt reports whether requests surely return when their ctx ends: no hook or Limiter of the
 // user's runs in them.
 func (p *Pool) Prompt() bool { return len(p.hooks()) == 0 && p.options.Limiter == nil }
+
+// isCostly reports whether a new connection needs a TLS handshake.
+func (p *Pool) isCostly() bool { return p.probed.Load() != nil }
+
+// MaxCalls returns how many calls are of use at a time, up to most. With TLS the Pool is slow to
+// add connections, and until then a few large batches are faster than many small ones that queue.
+func (p *Pool) MaxCalls(most int) int {
+	if !p.isCostly() {
+		return most
+	}
+	return min(2*p.conns.State().Open, most)
+}
 
 // Refusal returns an error if the last new connection found that the server evicts keys. Older
 // connections stay in use, for the locks that are held.
