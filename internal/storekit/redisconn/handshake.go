@@ -110,6 +110,14 @@ return allowed('DEL', KEYS[1]) or allowed('DEL', KEYS[2]) or allowed('DEL', KEYS
 // lock, so that no script fails halfway. mute says that the user may not publish, so that
 // waiters have to ask by themselves.
 func CheckRights(ctx context.Context, client goredis.UniversalClient, prefix, channels string, tokens bool) (mute bool, err error) {
+	mute, err = checkRightsOnce(ctx, client, prefix, channels, tokens)
+	if goredis.HasErrorPrefix(err, "TRYAGAIN") { // its random key was in a hash slot that is migrating
+		return checkRightsOnce(ctx, client, prefix, channels, tokens)
+	}
+	return mute, err
+}
+
+func checkRightsOnce(ctx context.Context, client goredis.UniversalClient, prefix, channels string, tokens bool) (mute bool, err error) {
 	// The tilde is not in any lock's key: KeysOf escapes it.
 	lock := prefix + "{~" + rand.Text() + "}"
 	counter := "0"

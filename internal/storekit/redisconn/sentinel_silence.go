@@ -1,9 +1,7 @@
 package redisconn
 
 import (
-	"errors"
 	"maps"
-	"net"
 	"sync"
 	"time"
 )
@@ -37,7 +35,7 @@ func (s *silences) asked(addr string) {
 
 // ended notes how a question has ended. Anything but a timeout ends the silence.
 func (s *silences) ended(addr string, err error) {
-	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+	if TimedOut(err) {
 		return
 	}
 	s.mu.Lock()
