@@ -14,7 +14,7 @@ const gatePollInterval = 100 * time.Millisecond
 // pollGate waits for the gate of a [slot.Numbered] semaphore on the shared session. A waiter
 // scans the slots there anyway, so blocking at the server would double its connections.
 func (st *store) pollGate(ctx context.Context, c *driver.Claim) {
-	pause := backoff.Exponential{Min: gatePollInterval, Max: gatePollInterval}
+	pause := backoff.Exponential{Min: gatePollInterval / 8, Max: gatePollInterval}
 	for {
 		select {
 		case <-time.After(pause.Next()):
