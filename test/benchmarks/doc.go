@@ -11,6 +11,7 @@
 //	go test -run='^$' -bench=. -benchtime=7x             # seven rounds
 //	go test -run='^$' -bench=Etcd -benchtime=7x -rtt=0   # one store, on loopback
 //	go test -run='^$' -bench=Redis/HandOff -benchtime=7x # one workload
+//	go test -run='^$' -bench=Modes/etcd/Go -benchtime=3x # a store's modes, without the command
 //
 // With -update they write docs/internals/speed.md, which has the command.
 package benchmarks

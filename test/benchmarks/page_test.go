@@ -67,6 +67,8 @@ var sections = []section{
 		{"No hold, locks/s", redlockCrowd, "acquisitions/s"},
 		{"No hold, longest wait, ms", redlockCrowd, "longest wait ms"},
 	}},
+	{"Raw keys on Redis", []string{"interlock", "redsync", "bsm/redislock"}, rawKeysRows(rawRedisTable)},
+	{"Raw keys on Redlock", []string{"interlock", "redsync"}, rawKeysRows(rawRedlockTable)},
 	{"etcd", []string{"interlock", "bare", "concurrency.Mutex"}, []pageRow{
 		{"Latency, µs", etcdPairTable, "p50 µs"},
 		{"Allocations", etcdPairTable, "allocations"},
@@ -136,7 +138,7 @@ var sections = []section{
 }
 
 func onPage(t *table) bool {
-	return slices.ContainsFunc(sections, func(s section) bool {
+	return t.modes != nil || slices.ContainsFunc(sections, func(s section) bool {
 		return slices.ContainsFunc(s.rows, func(r pageRow) bool { return r.table == t })
 	})
 }
@@ -185,7 +187,7 @@ func pageTables(all results) []pageTable {
 		}
 		tables = append(tables, t)
 	}
-	return append(tables, hotPageTable(all))
+	return append(tables, modesPageTable(all), hotPageTable(all))
 }
 
 // updatePage replaces the cells that were measured. It fails unless the page has exactly the

@@ -2,6 +2,7 @@ package benchmarks
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 )
@@ -13,6 +14,7 @@ type entry struct {
 	wire    wire
 	rtt     time.Duration
 	lock    string // the name for which its clients contend
+	shared  bool   // several of its callers may hold a lock together
 
 	extraRest time.Duration // before a hand-off
 }
@@ -80,7 +82,7 @@ func warmUp(b *testing.B, r *result, entries []*entry, work func(ctx context.Con
 
 // failed ends the benchmark only if the contestant is Interlock.
 func (e *entry) failed(b *testing.B, err error) {
-	if e.name == interlock.name {
+	if strings.HasPrefix(e.name, interlock.name) {
 		b.Fatalf("%s: %v", e.name, err)
 	}
 	b.Logf("%s: %v", e.name, err)

@@ -26,6 +26,7 @@ const (
 
 var (
 	saleLoads = []float64{0.5, 2, 10} // arrivals, as multiples of saleCapacity
+	saleCrowd = crowd{work: saleWork, timeout: buyerTimeout, warmUp: 2 * buyerTimeout, count: 5 * time.Second}
 
 	redisSale   = saleTable("RedisSale", interlock, pollingSlowly(redislockPeer), limitedByTries(redsyncPeer), rueidislockPeer)
 	redlockSale = saleTable("RedlockSale", redlockOurs, limitedByTries(redsyncFive))
@@ -58,7 +59,7 @@ func sale(t *table) workload {
 			var rates []float64
 			for _, load := range saleLoads {
 				sales++ // a new name each time, since a library may leave its lock behind
-				l := &hotLock{name: fmt.Sprint(e.lock, ":", sales)}
+				l := &hotLock{name: fmt.Sprint(e.lock, ":", sales), crowd: saleCrowd}
 				rate, err := l.sell(b.Context(), e.clients, load*saleCapacity)
 				if err != nil {
 					return nil, err
@@ -70,14 +71,24 @@ func sale(t *table) workload {
 	}}
 }
 
+// crowd is how the buyers of a sale behave.
+type crowd struct {
+	work, timeout time.Duration
+	warmUp, count time.Duration // orders are counted for count, after warmUp
+	shared        bool          // several buyers may hold the lock
+}
+
 // hotLock is the lock of one sale.
 type hotLock struct {
+	crowd
+
 	name          string
+	seed          uint64 // of the arrivals
 	holders, sold atomic.Int64
 }
 
 // sell sends buyers to the clients in turn, at random times that are the same for every contestant.
-// It returns the orders completed per second, from when the first buyers have timed out.
+// It returns the orders completed per second.
 func (l *hotLock) sell(ctx context.Context, clients []client, buyersPerSecond float64) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -85,7 +96,7 @@ func (l *hotLock) sell(ctx context.Context, clients []client, buyersPerSecond fl
 		buyers  sync.WaitGroup
 		failure atomic.Pointer[error]
 	)
-	random := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(1+l.seed, 2))
 	arrive := func(d time.Duration) {
 		arrivals := make([]time.Duration, int(buyersPerSecond*d.Seconds()))
 		for i := range arrivals {
@@ -103,10 +114,10 @@ func (l *hotLock) sell(ctx context.Context, clients []client, buyersPerSecond fl
 		}
 		time.Sleep(d - time.Since(began))
 	}
-	arrive(sized(2*buyerTimeout, 0))
+	arrive(sized(l.warmUp, 0))
 	l.sold.Store(0)
 	began := time.Now()
-	arrive(sized(5*time.Second, 50*time.Millisecond))
+	arrive(sized(l.count, 50*time.Millisecond))
 	rate := float64(l.sold.Load()) / time.Since(began).Seconds()
 	buyers.Wait()
 	if err := failure.Load(); err != nil {
@@ -120,26 +131,26 @@ func (l *hotLock) buy(ctx context.Context, c client) error {
 	arrived := time.Now()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timeout := time.AfterFunc(buyerTimeout, cancel) // a deadline would end rueidislock's lock too
+	timeout := time.AfterFunc(l.timeout, cancel) // a deadline would end rueidislock's lock too
 	h, err := c.acquire(waiting, l.name)
-	inTime := timeout.Stop() && time.Since(arrived) < buyerTimeout
+	inTime := timeout.Stop() && time.Since(arrived) < l.timeout
 	switch {
 	case inTime && err != nil:
 		return err
 	case inTime:
-		return errors.Join(l.work(), h.Release(ctx))
+		return errors.Join(l.order(), h.Release(ctx))
 	case err == nil:
 		return h.Release(ctx)
 	}
 	return nil
 }
 
-func (l *hotLock) work() error {
+func (l *hotLock) order() error {
 	defer l.holders.Add(-1)
-	if l.holders.Add(1) > 1 {
+	if l.holders.Add(1) > 1 && !l.shared {
 		return errors.New("two buyers hold the lock")
 	}
-	time.Sleep(saleWork)
+	time.Sleep(l.work)
 	l.sold.Add(1)
 	return nil
 }

@@ -25,6 +25,7 @@ type table struct {
 	columns []column // if it has ratios, the second is the first of them
 	rows    []contestant
 	hold    time.Duration // of a contended lock
+	modes   []mode        // in a table of modes, one for each row
 }
 
 // reference returns the row to which the others are compared.
