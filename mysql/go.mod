@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/interlock-go/lock v0.0.0-20270110031220-9a3c828152d1
+	github.com/interlock-go/lock v0.0.0-20270110072014-bfb6ffddbe15
 )
 
 require (
