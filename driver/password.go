@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/interlock-go/lock/internal/base/urltypo"
 )
 
 var (
@@ -48,6 +50,8 @@ func passwordSlip(password string) string {
 	switch {
 	case strings.TrimSpace(password) != password:
 		return "begins or ends with a space or a line break: check its file or variable"
+	case urltypo.FindInvisible(password) != nil:
+		return "has an invisible character: check its file or variable"
 	case isBetween(`"`), isBetween(`'`):
 		return "includes quotes around it: check its file or variable"
 	case wholeVariable.MatchString(password):

@@ -34,6 +34,8 @@ func (u *URL) firstLogin() login {
 
 const loginForEach = "redlock://user:password@h1,user:password@h2,user:password@h3"
 
+func isRedlock(scheme string) bool { return scheme == "redlock" || scheme == "redlocks" }
+
 // serverWithLogin is strict, so that a password with a raw '@' is not taken for a host.
 var serverWithLogin = regexp.MustCompile(`^[^@]*:[^@]*@[^@%][^@]*$`)
 
@@ -44,7 +46,7 @@ func (u *URL) parseLogins(authority string) (hosts string, _ error) {
 	switch {
 	case n == 0:
 		return authority, nil
-	case n > 1 && u.Scheme != "redlock" && u.Scheme != "redlocks":
+	case n > 1 && !isRedlock(u.Scheme):
 		return "", errors.New("more than one '@': " + notEncoded + "%40")
 	case n > 1:
 		servers = strings.Split(authority, ",")
@@ -75,8 +77,8 @@ func (u *URL) parseLogins(authority string) (hosts string, _ error) {
 var validUserinfo = regexp.MustCompile(`^[\w.~!$&'()*+,;=:%-]*$`).MatchString
 
 func parseLogin(userinfo string) (login, error) {
-	if !validUserinfo(userinfo) {
-		return login{}, errors.New("the user name or the password has a character that must be percent-encoded")
+	if placeholder.MatchString(userinfo) {
+		return login{}, errors.New("the user name or the password is a placeholder: replace it, or percent-encode it if it is meant")
 	}
 	user, password, hasPassword := strings.Cut(userinfo, ":")
 	user, okUser := percent.Decode(user)

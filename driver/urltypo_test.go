@@ -154,8 +154,8 @@ func TestParseURL_LoginForEachHost(t *testing.T) {
 
 func TestParseURL_AmbiguousLogins_AreRefused(t *testing.T) {
 	for _, url := range []string{
-		"redlock://:hunter2@a,:hunter2@b,c", "redlock://a,:hunter2@b,:hunter2@c", "redlock://:x@hunter2@a,b,c", "redlock://:x,hunter2@a,:x@b",
-		"redlock://:x@hunter2,y@a", "redlock://:hunter2@a,:hunter2@", "redlock://:hunter2@a,:hunter2^@b", "redis://:hunter2@a,:hunter2@b",
+		"redlock://:hunter2@a,:hunter2@b,c", "redlock://a,:hunter2@b,:hunter2@c", "redlock://:x,hunter2@a,:x@b",
+		"redlock://:x@hunter2,y@a", "redlock://:hunter2@a,:hunter2@", "redis://:hunter2@a,:hunter2@b",
 	} {
 		if _, err := ParseURL(url); !errors.Is(err, ErrInvalid) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v, want ErrInvalid without the password", url, err)

@@ -20,6 +20,13 @@ func selectsLocks(name string) bool {
 	return slices.Contains(selectors, withoutSeparators.Replace(strings.ToLower(name)))
 }
 
+// TestPrefix begins the random end of a prefix in a URL of package storetest.
+const TestPrefix = "storetest-"
+
+// IsTestPrefix reports whether a second prefix in the URL is meant to follow this one. Any other would
+// be a mistake.
+var IsTestPrefix = regexp.MustCompile(TestPrefix + `[a-z2-7]{12}$`).MatchString
+
 // IsParameter reports whether name is a parameter of some store's URL, or a usual one of its clients.
 func IsParameter(name string) bool { return knownNames().MatchString(name) }
 

@@ -72,6 +72,7 @@ func (e *Error) Error() string {
 
 const (
 	misplaced = "a misplaced parameter"
+	invisible = "an invisible character"
 	cutShort  = "…}" // ends a Text whose rest may be a password
 )
 
@@ -160,9 +161,19 @@ func findCharacter(s string) *Error {
 		case unicode.IsSpace(r):
 			return &Error{Kind: "white space", Char: char}
 		case isInvisible(r):
-			return &Error{Kind: "an invisible character", Char: char}
+			return &Error{Kind: invisible, Char: char}
 		case isQuote(r) && !isApostrophe(before, r, after):
 			return &Error{Kind: "a quote", Char: char}
+		}
+	}
+	return nil
+}
+
+// FindInvisible returns the first character of s that an editor does not show, or nil.
+func FindInvisible(s string) *Error {
+	for _, r := range s {
+		if isInvisible(r) || r > unicode.MaxASCII && unicode.IsSpace(r) {
+			return &Error{Kind: invisible, Char: string(r)}
 		}
 	}
 	return nil

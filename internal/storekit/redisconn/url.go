@@ -99,6 +99,9 @@ func readLogin(u *driver.URL, s urlparam.Settings, i int) (l credentials) {
 		l.user = Merge(u, s.Name("username"), l.user)
 		l.password = Merge(u, s.Name("password"), l.password)
 	}
+	if l == (credentials{user: "default"}) { // a template whose password is empty, for a server that has none
+		return credentials{}
+	}
 	if l.user != "" && l.password == "" {
 		u.Mistake("user without a password: write %s://user:password@host, or :password@host for the default user", u.Scheme)
 	}
@@ -207,7 +210,7 @@ func (a *Access) Options(dial, io time.Duration) goredis.UniversalOptions {
 func WantsCounter(u *driver.URL) bool {
 	var level driver.Fencing
 	if level.UnmarshalText([]byte(u.Str("fencing", ""))) == nil && level != driver.FencingNone {
-		u.Mistake(`parameter "fencing" must be none or counter: write fencing=counter in the URL, and "fencing: volatile" as a key of the config entry`)
+		u.Mistake(`parameter "fencing" must be none or counter: write fencing=counter in the URL, or "fencing: volatile" as a key of a config entry for correctness`)
 	}
 	return u.Choice("fencing", "none", "none", "counter") == "counter"
 }
