@@ -14,8 +14,10 @@ import (
 )
 
 // Open opens the Lockers of all entries, and checks that each store meets its entry's needs.
-// Entries share one Locker if both their URL and their SecondURL are equal. opts apply to every
-// Locker, and override the parameters of the URLs.
+// opts apply to every Locker, and override the parameters of the URLs.
+//
+// An entry for correctness adds fencing=counter to a URL of Redis or Redlock, so that the store gives
+// tokens. Entries share one Locker if both their URL and their SecondURL are then equal.
 //
 // Open returns lock.ErrInvalid for a mistake in an entry or a TTL that its store refuses,
 // lock.ErrNoToken if a store's fencing level is too low, and lock.ErrUnsupported if a store does

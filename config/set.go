@@ -51,7 +51,7 @@ func (s *Set) each(f func(i int, l *sharedLocker) error) error {
 // Locker returns the Locker of an entry for efficiency. It returns ErrInvalid if there is
 // no such entry, or if it is for correctness.
 //
-// Entries with equal URLs have the same Locker. Close the Set, not the Locker.
+// Entries can share a Locker, so close the Set, not the Locker.
 func (s *Set) Locker(name string) (lock.Locker, error) {
 	e, err := s.entry(name)
 	switch {
@@ -64,7 +64,8 @@ func (s *Set) Locker(name string) (lock.Locker, error) {
 }
 
 // Fenced returns the FencedLocker of an entry for correctness. It returns ErrInvalid if
-// there is no such entry, or if it is for efficiency.
+// there is no such entry, or if it is for efficiency. Its Unwrap returns the Locker for
+// [lock.Check] and the packages leader and once.
 func (s *Set) Fenced(name string) (*lock.FencedLocker, error) {
 	e, err := s.entry(name)
 	switch {

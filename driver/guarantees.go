@@ -117,7 +117,7 @@ func (f *Fencing) UnmarshalText(text []byte) error {
 		}
 	}
 	if strings.EqualFold(strings.TrimSpace(string(text)), "counter") {
-		return fmt.Errorf("%w: counter is no fencing level: write volatile here, and fencing=counter in the URL of Redis or Redlock", ErrInvalid)
+		return fmt.Errorf("%w: counter is no fencing level: write volatile here", ErrInvalid)
 	}
 	return fmt.Errorf("%w: fencing level %q (have %s)", ErrInvalid, text, strings.Join(fencingNames[:], ", "))
 }

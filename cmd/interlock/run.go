@@ -18,7 +18,8 @@ const runLong = `Run acquires the lock NAME, runs COMMAND, and releases the lock
 
 COMMAND runs in its own process group, and signals are forwarded to it. Its environment
 has LOCK_NAME, LOCK_SLOT (from 0; -1 with --shared) and, for an exclusive lock on a store
-with fencing tokens, LOCK_TOKEN. Redis and Redlock need fencing=counter in the URL for that.
+with fencing tokens, LOCK_TOKEN. Redis and Redlock need fencing=counter in the URL for that,
+or an entry for correctness in --config.
 
 With --shared, any number of runs hold the lock together, and exclude those without it.
 

@@ -20,21 +20,19 @@ func showConfig(ctx context.Context, out io.Writer, redisURL string) error {
 	fmt.Fprintf(out, "   stock: {url: %q, purpose: %s}\n", string(entry.URL), entry.Purpose)
 	switch err := tryEntry(ctx, entry); {
 	case errors.Is(err, lock.ErrNoToken):
-		fmt.Fprint(out, "   Refused: correctness needs fencing tokens, and plain Redis issues none.\n\n")
+		fmt.Fprint(out, "   Refused: a failover of Redis can set its fencing tokens back.\n\n")
 	case err == nil:
-		return errors.New("unexpected result: a store without tokens was accepted for correctness")
+		return errors.New("unexpected result: a store with volatile tokens was accepted for correctness")
 	default:
 		return err
 	}
 
-	entry.URL += "?fencing=counter"
 	entry.Fencing = lock.FencingVolatile
 	fmt.Fprintf(out, "   stock: {url: %q,\n           purpose: %s, fencing: %v}\n", string(entry.URL), entry.Purpose, entry.Fencing)
 	if err := tryEntry(ctx, entry); err != nil {
 		return err
 	}
-	fmt.Fprint(out, "   Accepted: Redis now issues tokens, and \"volatile\" allows that a failover\n",
-		"   can set them back. etcd and ZooKeeper need neither setting.\n")
+	fmt.Fprint(out, "   Accepted: \"volatile\" allows that risk. etcd and ZooKeeper do not have it.\n")
 	return nil
 }
 

@@ -65,8 +65,8 @@ func TestCheck_WeakFencing_NamesEveryChangeAndTheRisk(t *testing.T) {
 		has, needs driver.Fencing
 		want       string
 	}{
-		{"redis", driver.FencingNone, driver.FencingConsensus, `the URL parameter fencing=counter and "fencing: volatile" in the entry`},
-		{"redlock", driver.FencingNone, driver.FencingVolatile, "the URL parameter fencing=counter"},
+		{"redis", driver.FencingNone, driver.FencingConsensus, `fencing=counter in the URL in place of fencing=none and "fencing: volatile" in the entry`},
+		{"redlock", driver.FencingNone, driver.FencingVolatile, "fencing=counter in the URL in place of fencing=none"},
 		{"redis", driver.FencingVolatile, driver.FencingDurable, `"fencing: volatile" in the entry`},
 		{"postgres", driver.FencingDurable, driver.FencingConsensus, `"fencing: durable" in the entry`},
 		{"mysql", driver.FencingNone, driver.FencingConsensus, ""},

@@ -54,6 +54,9 @@ func (k knownStore) capabilities() Capabilities {
 	return c
 }
 
+// hasCounter reports whether a store gives tokens only with fencing=counter.
+func hasCounter(backend string) bool { return backend == "redis" || backend == "redlock" }
+
 // assume returns the capabilities of url's store. If it is not known, Backend is the scheme.
 func assume(url string) (c Capabilities, known bool) {
 	u, _, err := driver.Find(url)
@@ -172,11 +175,11 @@ func adviseOnFencing(current *Capabilities, e *Entry) error {
 		return fmt.Errorf(`to stay on %s, %s; in a test, "fencing: volatile" accepts the server as it is`, backend, remedy)
 	}
 	if level == driver.FencingNone {
-		if backend != "redis" && backend != "redlock" {
+		if !hasCounter(backend) {
 			return nil
 		}
 		level = driver.FencingVolatile
-		changes = append(changes, "the URL parameter fencing=counter")
+		changes = append(changes, "fencing=counter in the URL in place of fencing=none")
 	}
 	if level < e.Fencing {
 		changes = append(changes, fmt.Sprintf(`"fencing: %v" in the entry`, level))
@@ -194,12 +197,13 @@ func (g *Group) suggest(c Capabilities, current *Capabilities, entries []*Entry)
 	if defaults, _ := g.defaults(&c); defaults.Fenced || defaults.TokenBase > 0 {
 		level = driver.FencingVolatile
 	}
+	var params []string
+	forCorrectness := slices.ContainsFunc(entries, func(e *Entry) bool { return e.Fencing != driver.FencingNone })
+	if hasCounter(c.Backend) && level != driver.FencingNone && !forCorrectness {
+		params = append(params, "fencing=counter")
+	}
 	for _, e := range entries {
 		level = max(level, e.Fencing)
-	}
-	var params []string
-	if c.Fencing == driver.FencingVolatile && level != driver.FencingNone {
-		params = append(params, "fencing=counter")
 	}
 	if c.Backend == "redlock" {
 		longest := g.longestTTL(&c, entries)

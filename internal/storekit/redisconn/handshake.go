@@ -141,6 +141,9 @@ func checkRightsOnce(ctx context.Context, client goredis.UniversalClient, prefix
 		return false, nil
 	default:
 		if aclFailure.MatchString(missing) {
+			if strings.HasPrefix(missing, "incr") { // a config entry turns tokens on without a word in the URL
+				missing += "; fencing tokens need +incr"
+			}
 			return false, fmt.Errorf("%s: server refuses %s", needRights, missing)
 		}
 		return false, fmt.Errorf("%w: the lock scripts cannot run: server refuses %s", driver.ErrUnsupported, missing)
