@@ -77,7 +77,7 @@ func TestCheck_ConcurrentCalls_ShareAProbeThatBeganAfterThem(t *testing.T) {
 			}
 			return nil
 		}
-		l, _ := on(t, s)
+		l, _ := on(t, s, lock.WithToken())
 		for _, want := range []error{lock.ErrUnavailable, nil} {
 			var calls sync.WaitGroup
 			calls.Go(func() { lock.Check(t.Context(), l) })
@@ -184,6 +184,38 @@ func TestSetCheck_StoreIsDownAtStart_NamesTheEntryOnce(t *testing.T) {
 			wantErr(t, "after the outage", set.Check(t.Context()))
 			expect.OK(t, set.Close())
 			wantErr(t, "after Close", set.Check(t.Context()), lock.ErrClosed)
+		})
+	}
+}
+
+// On Postgres, each token is a WAL message.
+func TestCheck_AsksForTokenOnlyIfTheLockerUsesThem(t *testing.T) {
+	for how, use := range map[string]func(lock.Locker) error{
+		"unused": nil,
+		"Fenced": func(l lock.Locker) error {
+			_, err := lock.Fenced(l, lock.FencingVolatile)
+			return err
+		},
+		"WithToken": func(l lock.Locker) error {
+			_, err := l.TryAcquire(context.Background(), "n", lock.WithToken())
+			return err
+		},
+		"default": func(lock.Locker) error { return nil },
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			s := newFake()
+			var opts []lock.SetupOption
+			if how == "default" {
+				opts = append(opts, lock.WithToken())
+			}
+			l, _ := on(t, s, opts...)
+			if use != nil {
+				expect.OK(t, use(l))
+			}
+			expect.OK(t, lock.Check(t.Context(), l))
+			if got := s.requests[len(s.requests)-1].Fenced; got != (use != nil) {
+				t.Errorf("%s: Check asks for a token: %v", how, got)
+			}
 		})
 	}
 }
