@@ -92,14 +92,14 @@ func TestCron_BadExpression_FailsEveryCall(t *testing.T) {
 
 func TestNext_EachKindOfSchedule(t *testing.T) {
 	at, want := timeOf(t, "2027-01-01 00:10"), timeOf(t, "2027-01-01 01:30")
-	for _, schedule := range []lock.Option{
+	for _, schedule := range []once.ScheduleOption{
 		once.Every(90 * time.Minute), once.Cron("90m"), once.Cron(nightly), once.Schedule(func(time.Time) time.Time { return want.In(tokyo) }),
 	} {
 		if got, err := once.Next(schedule, at); !got.Equal(want) || got.Location() != time.UTC || err != nil {
 			t.Errorf("got %v and %v, want %v", got, err, want)
 		}
 	}
-	for _, other := range []lock.Option{nil, lock.TTL(time.Minute), once.Lock("db"), once.Every(0)} {
+	for _, other := range []once.ScheduleOption{nil, once.Every(0)} {
 		_, err := once.Next(other, at)
 		wantErr(t, err, lock.ErrInvalid)
 	}

@@ -45,7 +45,7 @@ const (
 //   - The Locker was closed. Loop returns lock.ErrClosed.
 //   - Retrying would not help: lock.ErrRefused (such as a wrong password), lock.ErrInvalid or
 //     lock.ErrUnsupported. An outage of the store does not end Loop, nor does any error of fn.
-func Loop(ctx context.Context, l lock.Locker, name string, schedule lock.Option, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
+func Loop(ctx context.Context, l lock.Locker, name string, schedule ScheduleOption, fn func(ctx context.Context, r Run) error, opts ...lock.Option) error {
 	opts = slices.Concat(opts, []lock.Option{schedule})
 	var j jobrun.Job
 	if err := apply(&j, opts); err != nil {

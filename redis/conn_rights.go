@@ -16,7 +16,7 @@ import (
 // The ways to do without a safety check.
 const (
 	withoutEviction = "eviction=allow (Options.AllowEviction)"
-	withoutReplicas = "replicas=0 (Options.Replicas = -1)"
+	withoutReplicas = "replicas=0 (Options.Replicas = redis.NoReplicaChecks)"
 )
 
 // noCheckError says that a safety check cannot run, because the server refuses its command.

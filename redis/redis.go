@@ -65,6 +65,10 @@ import (
 	"github.com/interlock-go/lock/redis/internal/replicas"
 )
 
+// NoReplicaChecks is the Options.Replicas with which no lock waits for a replica, so that an ordinary
+// failover can give it two holders. In a URL: replicas=0.
+const NoReplicaChecks = -1
+
 // Options are the settings for [New]. The zero value is ready to use.
 type Options struct {
 	// Prefix is the start of each key and channel, at most 128 bytes; "interlock:" if
@@ -78,7 +82,7 @@ type Options struct {
 	// replicas. One that keeps taking over 100 ms for half a second is left out, for a second at first
 	// and then for up to a minute. So are all but the fastest while requests take over 25 ms. With
 	// Sentinels or a Cluster, those writes also pause while a replica may have replaced its master.
-	// If Replicas is -1, which a URL spells replicas=0, nothing waits.
+	// [NoReplicaChecks] turns all of this off.
 	//
 	// If the server's INFO hides its replicas, New waits up to 200 ms to learn whether there are any.
 	// If there are none, so does a lock now and then: in the end, one a minute.
@@ -113,8 +117,8 @@ func (o *Options) check() error {
 		o.ReplicaTimeout = time.Second
 	}
 	switch {
-	case o.Replicas < -1:
-		return detail.Errorf(lock.ErrInvalid, "Replicas %d is below -1", o.Replicas)
+	case o.Replicas < NoReplicaChecks:
+		return detail.Errorf(lock.ErrInvalid, "Replicas %d is negative, and not NoReplicaChecks", o.Replicas)
 	case o.ReplicaTimeout < time.Millisecond || o.ReplicaTimeout%time.Millisecond != 0:
 		return detail.Errorf(lock.ErrInvalid, "ReplicaTimeout %v must be a positive multiple of 1ms", o.ReplicaTimeout)
 	}

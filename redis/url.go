@@ -65,7 +65,7 @@ func parse(u *driver.URL) (address, Options) {
 		AllowEviction:  u.Choice("eviction", "refuse", "refuse", "allow") == "allow",
 	}
 	if o.Replicas == 0 && u.Has("replicas") {
-		o.Replicas = -1
+		o.Replicas = NoReplicaChecks
 	}
 	limit := ioTimeout
 	if o.Replicas > 0 {

@@ -42,7 +42,7 @@ func Job(spec string, locks lock.Locker, name string, fn func(context.Context, o
 }
 
 // periods is a gocron.Cron that starts a job at the beginning of each period.
-type periods struct{ schedule lock.Option }
+type periods struct{ schedule once.ScheduleOption }
 
 // IsValid also sets the schedule, as gocron expects.
 func (p *periods) IsValid(spec string, zone *time.Location, now time.Time) error {

@@ -58,7 +58,7 @@ func Add(ctx context.Context, c *cron.Cron, spec string, locks lock.Locker, name
 }
 
 // periods is a cron.Schedule that starts a job at the beginning of each period.
-type periods struct{ schedule lock.Option }
+type periods struct{ schedule once.ScheduleOption }
 
 func (p periods) Next(t time.Time) time.Time {
 	next, _ := once.Next(p.schedule, t) // Add has checked the schedule
