@@ -188,9 +188,13 @@ func ExampleHandle_Detach() {
 	// stale: true
 }
 
-// A test of code that takes locks needs no server: it has a store of its own.
+// New is for a store that you have written or wrapped. Here it is one in memory.
 func ExampleNew() {
-	locker, err := lock.New(memory.NewStore())
+	store, err := memory.NewBackend(memory.NewStore())
+	if err != nil {
+		log.Fatal(err)
+	}
+	locker, err := lock.New(store)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -11,6 +11,8 @@
 //		t.Errorf("got %v, want ErrLost", err)
 //	}
 //
+// [Locker.Pause] and [Fence] test what a holder does when it wakes up after its lock has expired.
+//
 // Handles, Contexts and errors are the same as on any other store. The package also works
 // under testing/synctest, where a TTL of an hour passes at once.
 //
@@ -27,7 +29,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/memory"
+	"github.com/interlock-go/lock/internal/memstore"
 )
 
 // T is the part of [testing.TB] that this package uses.
@@ -48,7 +50,7 @@ type Locker struct {
 // New returns a Locker with a store of its own. It is closed when the test ends.
 func New(t T, opts ...lock.SetupOption) *Locker {
 	t.Helper()
-	l := &Locker{t: t, store: &store{Store: memory.NewStore(), processes: map[lock.Locker]*process{}}}
+	l := &Locker{t: t, store: &store{Store: memstore.New(), paused: map[string]bool{}, processes: map[lock.Locker]*process{}}}
 	l.Locker = l.Another(opts...)
 	return l
 }
@@ -73,6 +75,31 @@ func (l *Locker) Another(opts ...lock.SetupOption) lock.Locker {
 		_ = other.Close() // the test may have closed it
 	})
 	return other
+}
+
+// Fenced is [Locker.Another] with fencing tokens: each call stands for a further process.
+func (l *Locker) Fenced(opts ...lock.SetupOption) *lock.FencedLocker {
+	l.t.Helper()
+	fenced, err := lock.Fenced(l.Another(opts...), lock.FencingVolatile)
+	if err != nil {
+		l.t.Fatalf("locktest: %v", err)
+	}
+	return fenced
+}
+
+// Pause lets the lock name expire, as if its holder's process had been paused for longer than the
+// TTL. The holder is not told: its Context ends only with Confirm, Release, or the next renewal, which
+// is up to a third of the TTL later. The test fails if nobody has the lock.
+//
+// Call Pause at the point where the holder would stop, and then take the lock through another
+// Locker. Callers of the holder's own Locker wait until it has returned.
+func (l *Locker) Pause(name string) {
+	l.t.Helper()
+	l.store.set(func() { l.store.paused[name] = true })
+	defer l.store.set(func() { delete(l.store.paused, name) })
+	if !l.store.Break(name) {
+		l.t.Errorf("locktest: Pause(%q): the lock is not held", name)
+	}
 }
 
 // CutOff is [Locker.Away] for one process, until reconnect is called. locker is l, a result of
@@ -116,7 +143,7 @@ func (l *Locker) NextToken(n lock.Token) { l.store.set(func() { l.store.next = i
 
 // store is an in-memory store with the faults that the test sets.
 type store struct {
-	*memory.Store
+	*memstore.Store
 
 	mu    sync.Mutex
 	away  bool
@@ -125,6 +152,7 @@ type store struct {
 	add   int64            // to the tokens of later grants
 	added map[string]int64 // to earlier ones, by the claim's ID
 
+	paused    map[string]bool // the names that Pause is taking away
 	processes map[lock.Locker]*process
 }
 

@@ -129,12 +129,14 @@ func (p *process) Revoke(ctx context.Context, e driver.Entry) error {
 	return p.Store.Revoke(ctx, e)
 }
 
-// sendLocked passes c to the memory store, whose news of a loss reaches only a connected process.
+// sendLocked passes c to the memory store, whose news of a loss reaches only a connected process
+// that is not paused.
 func (p *process) sendLocked(c *driver.Claim, call func(*driver.Claim)) {
 	sent := *c
 	if lost := c.Lost; lost != nil {
+		name := c.Name
 		sent.Lost = func(err error) {
-			if p.currentConnection().Err() == nil {
+			if p.hearsOfLoss(name) {
 				lost(err)
 			}
 		}
@@ -146,6 +148,12 @@ func (p *process) sendLocked(c *driver.Claim, call func(*driver.Claim)) {
 	} else {
 		delete(p.queued, c.ID)
 	}
+}
+
+func (p *process) hearsOfLoss(name string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.connection.Err() == nil && !p.paused[name]
 }
 
 // whileConnected calls wait with a ctx that also ends when the process is cut off.

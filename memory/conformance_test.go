@@ -20,8 +20,8 @@ func TestConformance(t *testing.T) {
 					memory.Named("conformance").Break(name)
 					return nil
 				},
-				Residue: func(_ context.Context, name string) ([]string, error) {
-					return memory.Residue(memory.Named("conformance"), name), nil
+				Residue: func(ctx context.Context, name string) ([]string, error) {
+					return memory.Residue(ctx, memory.Named("conformance"), name)
 				},
 			}, nil
 		},

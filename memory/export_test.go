@@ -1,14 +1,15 @@
 package memory
 
-import "fmt"
+import (
+	"context"
+	"fmt"
+)
 
 // Residue says what the store has of a name.
-func Residue(s *Store, name string) []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	queue := s.queue(name)
+func Residue(ctx context.Context, s *Store, name string) ([]string, error) {
+	queue, err := s.data.Inspect(ctx, name)
 	if len(queue) == 0 {
-		return nil
+		return nil, err
 	}
-	return []string{fmt.Sprintf("the lock of %q with %d waiters", queue[0].owner, len(queue)-1)}
+	return []string{fmt.Sprintf("the lock of %q with %d waiters", queue[0].Owner, len(queue)-1)}, nil
 }

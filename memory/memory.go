@@ -1,5 +1,4 @@
-// Package memory keeps locks in the memory of one process, mainly for tests. It is also the
-// shortest example of a [driver.Store].
+// Package memory keeps locks in the memory of one process, mainly for tests.
 //
 //	store := memory.NewStore()
 //	locker, err := memory.New(ctx, store) // any number of Lockers can share a store
@@ -20,8 +19,9 @@
 //
 //	memory://name
 //
-// The process has one store for each name and value of the parameter prefix: see [Named]. The
-// parameters of [lock.Open] apply too.
+// The process has one store for each name and value of the parameter prefix: see [Named]. Its job
+// records end when its last Locker closes, but its tokens keep growing. The parameters of [lock.Open]
+// apply too. fencing=counter is accepted, and changes nothing.
 //
 // Its page in the manual is:
 // https://github.com/interlock-go/lock/blob/main/docs/backends/memory.md
@@ -29,11 +29,25 @@ package memory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 )
+
+// Store is a set of locks. The zero value is ready. Several Lockers may use one Store, from many
+// goroutines at once.
+type Store struct {
+	data    memstore.Store
+	isNamed bool
+	lockers int // of a named store, under named.mu
+}
+
+// Break tells all holders that the lock is lost, and gives it to the next in the queue. It
+// reports whether anybody had the lock.
+func (s *Store) Break(name string) bool { return s.data.Break(name) }
 
 // NewStore returns an empty Store.
 func NewStore() *Store { return new(Store) }
@@ -44,7 +58,11 @@ func New(_ context.Context, s *Store, opts ...lock.SetupOption) (lock.Locker, er
 	if err != nil {
 		return nil, err
 	}
-	return lock.New(b, opts...)
+	l, err := lock.New(b, opts...)
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return l, nil
 }
 
 // NewBackend returns s as a [driver.Store], for [lock.New]. A nil Store is [lock.ErrInvalid].
@@ -52,5 +70,8 @@ func NewBackend(s *Store) (driver.Store, error) {
 	if s == nil {
 		return nil, fmt.Errorf("memory: %w: nil Store", lock.ErrInvalid)
 	}
-	return s, nil
+	if s.isNamed {
+		return newNamedBackend(s), nil
+	}
+	return &s.data, nil
 }

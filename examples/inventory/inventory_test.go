@@ -6,18 +6,13 @@ import (
 	"database/sql"
 	"errors"
 	"net/http"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/config"
-	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/storetest"
 )
 
@@ -29,79 +24,27 @@ func TestInventory(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { db.Close() })
 
+	s := shop{Postgres{DB: db}, databaseURL}
 	test := func(t *testing.T, lockURL string) {
-		t.Parallel()
-		s := shop{Postgres{DB: db}, databaseURL, configWith(t, lockURL)}
-		t.Run("paused writer is refused", s.pausedWriter)
-		t.Run("paused payer", s.pausedPayer)
+		t.Setenv("LOCK_URL", lockURL)
 		t.Run("no oversale", s.noOversale)
 		t.Run("commands", s.commands)
 		t.Run("cart over HTTP", s.cartOverHTTP)
 		t.Run("spellings", s.spellings)
 	}
-	storetest.Run(t, func(t *testing.T, store *storetest.Store) { test(t, store.URL) })
-	t.Run("table", func(t *testing.T) { test(t, strings.Replace(databaseURL, "://", "+table://", 1)+"&table=locks.lease") })
+	storetest.Run(t, func(t *testing.T, store *storetest.Store) { test(t, store.URL) }, append(storetest.All(), storetest.PostgresTable)...)
 	t.Run("file", func(t *testing.T) { test(t, "file://"+t.TempDir()) })
-	t.Run("memory", func(t *testing.T) { test(t, "memory://inventory") })
+	t.Run("memory", func(t *testing.T) { test(t, "memory://") })
+	t.Run("paused buyer", func(t *testing.T) {
+		sku := rand.Text()
+		must(t, s.repo.Add(t.Context(), 1, sku, 1))
+		testPausedBuyer(t, s.repo, sku)
+	})
 }
 
 type shop struct {
-	repo                    Postgres
-	databaseURL, configFile string
-}
-
-// Both writers read that one unit is left. The first pauses until its lock has expired, and
-// resumes just before the second writes: a token compared only on writes would let both sell.
-func (s shop) pausedWriter(t *testing.T) {
-	ctx, sku := s.stock(t, 1)
-	_, other := s.stock(t, 1)
-	paused, resume, firstResult := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	first := s.instance(t, pausing{s.repo, func() {
-		close(paused)
-		select {
-		case <-resume:
-		case <-ctx.Done():
-		}
-	}}, lock.TTL(3*time.Second), lock.NoRenew()) // a paused process does not renew
-	go func() { firstResult <- first.Reserve(ctx, "first", Cart{sku: 1, other: 1}) }()
-	select {
-	case <-paused:
-	case err := <-firstResult:
-		t.Fatalf("the first writer ended before its pause: %v", err)
-	}
-
-	var firstErr error
-	second := s.instance(t, pausing{s.repo, func() {
-		close(resume)
-		firstErr = <-firstResult
-	}})
-	must(t, second.Reserve(ctx, "second", Cart{sku: 1}))
-	if !errors.Is(firstErr, fence.ErrStale) {
-		t.Errorf("the paused writer got %v, want ErrStale", firstErr)
-	}
-	t.Log(firstErr)
-	s.wantSoldOut(ctx, t, sku, 1)
-	must(t, s.instance(t, s.repo).Reserve(ctx, "third", Cart{other: 1})) // the refused cart has not taken it
-}
-
-// pausing calls pause before each Save. It ignores the end of the lock's context, like a
-// process that stops just after checking it, so only the database can refuse the write.
-type pausing struct {
-	Repository
-	pause func()
-}
-
-func (p pausing) Load(_ context.Context, tokens map[string]lock.Token, orderID string, skus []string) (map[string]Totals, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	return p.Repository.Load(ctx, tokens, orderID, skus)
-}
-
-func (p pausing) Save(_ context.Context, tokens map[string]lock.Token, orderID string, lines []Reservation) error {
-	p.pause()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	return p.Repository.Save(ctx, tokens, orderID, lines)
+	repo        Postgres
+	databaseURL string
 }
 
 // Three instances receive 18 orders for 10 units.
@@ -109,7 +52,7 @@ func (s shop) noOversale(t *testing.T) {
 	ctx, sku := s.stock(t, 10)
 	var sold atomic.Int32
 	var orders sync.WaitGroup
-	for _, service := range []*Service{s.instance(t, s.repo), s.instance(t, s.repo), s.instance(t, s.repo)} {
+	for _, service := range []*Service{s.instance(t), s.instance(t), s.instance(t)} {
 		for range 6 {
 			orders.Go(func() {
 				if err := service.Reserve(ctx, rand.Text(), Cart{sku: 1}); err == nil {
@@ -152,7 +95,7 @@ func (s shop) commands(t *testing.T) {
 		{"report SKU-b", nil},
 	} {
 		args := strings.Fields(strings.ReplaceAll(step.command, "SKU", sku))
-		if err := run(t.Context(), &out, s.databaseURL, s.configFile, args); !errors.Is(err, step.want) {
+		if err := run(t.Context(), &out, s.databaseURL, "locks.yaml", args); !errors.Is(err, step.want) {
 			t.Fatalf("%s: got %v, want %v", step.command, err, step.want)
 		}
 	}
@@ -165,7 +108,7 @@ func (s shop) commands(t *testing.T) {
 func (s shop) cartOverHTTP(t *testing.T) {
 	ctx, lamp := s.stock(t, 3)
 	_, desk := s.stock(t, 1)
-	if w := postCart(ctx, routes(s.instance(t, s.repo)), lamp+"=1&"+desk+"=1&"+lamp+"=2"); w.Code != http.StatusOK {
+	if w := postCart(ctx, routes(s.instance(t)), lamp+"=1&"+desk+"=1&"+lamp+"=2"); w.Code != http.StatusOK {
 		t.Errorf("got %d, %q; want 200", w.Code, w.Body)
 	}
 	s.wantSoldOut(ctx, t, lamp, 3)
@@ -175,7 +118,7 @@ func (s shop) cartOverHTTP(t *testing.T) {
 // Another spelling of a SKU is another lock, so it must not reach the same row.
 func (s shop) spellings(t *testing.T) {
 	ctx, sku := s.stock(t, 1)
-	service := s.instance(t, s.repo)
+	service := s.instance(t)
 	for _, spelling := range []string{strings.ToLower(sku), sku + " "} {
 		must(t, service.Restock(ctx, spelling, 5))
 	}
@@ -183,25 +126,15 @@ func (s shop) spellings(t *testing.T) {
 	s.wantSoldOut(ctx, t, sku, 1)
 }
 
-// configWith copies locks.yaml, and changes only its URLs.
-func configWith(t *testing.T, url string) string {
-	t.Helper()
-	text, err := os.ReadFile("locks.yaml")
-	must(t, err)
-	path := filepath.Join(t.TempDir(), "locks.yaml")
-	must(t, os.WriteFile(path, regexp.MustCompile(`url: .*`).ReplaceAllLiteral(text, []byte(`url: "`+url+`"`)), 0o600))
-	return path
-}
-
 // instance returns a Service with its own connections to the lock store.
-func (s shop) instance(t *testing.T, repo Repository, opts ...lock.SetupOption) *Service {
+func (s shop) instance(t *testing.T) *Service {
 	t.Helper()
-	c, err := config.Load(s.configFile)
+	c, err := config.Load("locks.yaml")
 	must(t, err)
-	locks, err := c.Open(t.Context(), opts...)
+	locks, err := c.Open(t.Context())
 	must(t, err)
 	t.Cleanup(func() { locks.Close() })
-	service, err := newService(repo, locks)
+	service, err := newService(s.repo, locks)
 	must(t, err)
 	return service
 }
@@ -212,7 +145,7 @@ func (s shop) stock(t *testing.T, quantity int) (context.Context, string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	sku := rand.Text()
-	must(t, s.instance(t, s.repo).Restock(ctx, sku, quantity))
+	must(t, s.instance(t).Restock(ctx, sku, quantity))
 	return ctx, sku
 }
 

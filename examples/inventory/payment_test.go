@@ -1,12 +1,12 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence"
@@ -51,18 +51,22 @@ func (p *payments) want(t *testing.T, authorized, requests int) {
 	}
 }
 
-// The store drops one lock of the cart, and no renewal has told the holder yet.
-func TestReserve_LockIsLostBeforePayment_SendsNothing(t *testing.T) {
+// expiring lets a lock expire after each Load.
+type expiring struct {
+	Repository
+	expire func()
+}
+
+func (e expiring) Load(ctx context.Context, tokens map[string]lock.Token, orderID string, skus []string) (map[string]Totals, error) {
+	defer e.expire()
+	return e.Repository.Load(ctx, tokens, orderID, skus)
+}
+
+func TestReserve_OneLockExpiresBeforePayment_SendsNothing(t *testing.T) {
 	for _, lost := range []string{"desk", "lamp"} {
-		locks, provider := locktest.New(t), newPayments(t)
-		service, repo := serviceWithLamps(t, locks, 10)
-		service.paymentURL = provider.url
+		locks, repo, provider := locktest.New(t), withLamps(10), newPayments(t)
 		repo.stock["desk"] = Totals{Available: 1}
-		repo.onLoad = func() {
-			reconnect := locks.CutOff(locks)
-			locks.Lose(resource(lost))
-			reconnect()
-		}
+		service := &Service{stock: locks.Fenced(), paymentURL: provider.url, repo: expiring{repo, func() { locks.Pause(resource(lost)) }}}
 		if err := service.Reserve(t.Context(), "order", Cart{"lamp": 3, "desk": 1}); !errors.Is(err, lock.ErrLost) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
@@ -72,10 +76,9 @@ func TestReserve_LockIsLostBeforePayment_SendsNothing(t *testing.T) {
 }
 
 func TestReserve_PaymentIsInDoubt_RetrySendsTheSameKey(t *testing.T) {
-	provider := newPayments(t)
+	repo, provider := withLamps(10), newPayments(t)
 	provider.status = http.StatusGatewayTimeout
-	service, repo := serviceWithLamps(t, locktest.New(t), 10)
-	service.paymentURL = provider.url
+	service := &Service{stock: locktest.New(t).Fenced(), paymentURL: provider.url, repo: repo}
 	if err := service.Reserve(t.Context(), "order 1\n", Cart{"lamp": 3}); err == nil {
 		t.Error("an order without a payment has succeeded")
 	}
@@ -86,20 +89,17 @@ func TestReserve_PaymentIsInDoubt_RetrySendsTheSameKey(t *testing.T) {
 	repo.wantLamps(t, 7)
 }
 
-// A holder pauses after its payment, until its lock has expired. The buyer repeats the order at
-// another instance.
-func (s shop) pausedPayer(t *testing.T) {
-	ctx, sku := s.stock(t, 2)
-	provider := newPayments(t)
-	second := s.instance(t, s.repo)
-	first := s.instance(t, pausing{s.repo, func() {
-		must(t, second.Reserve(ctx, "order", Cart{sku: 2}))
-	}}, lock.TTL(3*time.Second), lock.NoRenew()) // a paused process does not renew
-	first.paymentURL, second.paymentURL = provider.url, provider.url
-
-	if err := first.Reserve(ctx, "order", Cart{sku: 2}); !errors.Is(err, fence.ErrStale) {
-		t.Errorf("the paused holder got %v, want ErrStale", err)
+// The buyer repeats the order at another instance.
+func TestReserve_HolderIsPausedAfterPayment_PaysOnce(t *testing.T) {
+	locks, repo, provider := locktest.New(t), withLamps(10), newPayments(t)
+	second := &Service{stock: locks.Fenced(), paymentURL: provider.url, repo: repo}
+	first := &Service{stock: locks.Fenced(), paymentURL: provider.url, repo: pausing{repo, func() {
+		locks.Pause(resource("lamp"))
+		must(t, second.Reserve(t.Context(), "order", Cart{"lamp": 2}))
+	}}}
+	if err := first.Reserve(t.Context(), "order", Cart{"lamp": 2}); !errors.Is(err, fence.ErrStale) {
+		t.Errorf("got %v, want ErrStale", err)
 	}
 	provider.want(t, 1, 2)
-	s.wantSoldOut(ctx, t, sku, 2)
+	repo.wantLamps(t, 8)
 }

@@ -28,7 +28,11 @@ func (stalled) Load(ctx context.Context, _ map[string]lock.Token, _ string, skus
 }
 
 func stalledServer(t *testing.T, maxWait string) http.Handler {
-	return routes(shop{configFile: configWith(t, "memory://"+rand.Text()+"?max_wait="+maxWait)}.instance(t, stalled{}))
+	t.Setenv("LOCK_URL", "memory://"+rand.Text())
+	t.Setenv("MAX_WAIT", maxWait)
+	service := shop{}.instance(t)
+	service.repo = stalled{}
+	return routes(service)
 }
 
 func reserve(ctx context.Context, server http.Handler, sku string) *httptest.ResponseRecorder {
@@ -96,7 +100,7 @@ func TestServe_TooManyRequests_RefusesUntilTheyEnd(t *testing.T) {
 
 func TestServe_Outage_IsNotReadyUntilItEnds(t *testing.T) {
 	locks := locktest.New(t)
-	service, _ := serviceWithLamps(t, locks, 1)
+	service := &Service{stock: locks.Fenced(), repo: withLamps(1)}
 	for _, away := range []bool{false, true, false} {
 		locks.Away(away)
 		w := httptest.NewRecorder()

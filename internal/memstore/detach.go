@@ -1,4 +1,4 @@
-package memory
+package memstore
 
 import (
 	"context"
@@ -25,4 +25,4 @@ func (s *Store) Resume(_ context.Context, c *driver.Claim) {
 }
 
 // Namespace implements [driver.Detacher].
-func (s *Store) Namespace() string { return s.key.name + "?" + s.key.prefix }
+func (s *Store) Namespace() string { return s.Name + "?" + s.Prefix }

@@ -1,4 +1,6 @@
-package memory
+// Package memstore keeps locks in memory, for packages memory and locktest. It is the shortest
+// example of a [driver.Store], and our tests embed it in stores that have a fault.
+package memstore
 
 import (
 	"context"
@@ -11,14 +13,18 @@ import (
 // Store is a set of locks. The zero value is ready. Several Lockers may use one Store, and
 // its methods may be called from many goroutines at once.
 type Store struct {
+	Name, Prefix string // of its URL, if it has one
+
 	mu     sync.Mutex
 	queues map[string][]*claimState // for each name its holders, and then its waiters in order of arrival
 	last   int64                    // the latest token
 
-	key     storeKey // zero unless a URL names the store
 	records map[string]int64
 	watches map[*watch]struct{}
 }
+
+// New returns an empty Store.
+func New() *Store { return new(Store) }
 
 // Traits are those of a clock and a counter in one process.
 func (s *Store) Traits() driver.Traits {

@@ -1,4 +1,4 @@
-package memory
+package memstore
 
 import (
 	"context"
@@ -32,4 +32,11 @@ func (s *Store) RemoveRecord(_ context.Context, name string) error {
 	defer s.mu.Unlock()
 	delete(s.records, name)
 	return nil
+}
+
+// ClearRecords removes all records.
+func (s *Store) ClearRecords() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.records)
 }
