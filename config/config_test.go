@@ -16,8 +16,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/memory"
+	_ "github.com/interlock-go/lock/memory"
 )
 
 // scheme is a store whose Locker promises the fencing level of the URL's user, and fails to
@@ -46,7 +47,7 @@ func newScheme() *scheme {
 		if s.down.Load() {
 			return nil, lock.ErrUnavailable
 		}
-		st := &store{Store: memory.NewStore(), scheme: s, leaky: u.Path == "leaky", basic: u.Path == "basic", fencing: driver.FencingConsensus}
+		st := &store{Store: memstore.New(), scheme: s, leaky: u.Path == "leaky", basic: u.Path == "basic", fencing: driver.FencingConsensus}
 		if u.User != "" {
 			if err := st.fencing.UnmarshalText([]byte(u.User)); err != nil {
 				return nil, err
@@ -59,7 +60,7 @@ func newScheme() *scheme {
 }
 
 type store struct {
-	*memory.Store
+	*memstore.Store
 	scheme  *scheme
 	leaky   bool
 	basic   bool // only exclusive locks, with three TTLs of whole seconds up to a minute

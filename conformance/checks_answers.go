@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 // Other checks lose the answer to the first request of a call. For a store that reads before it
 // writes, that is only the read.
-var answerChecks = []Check{
+var answerChecks = []check{
 	{
 		Name: "lost-answer-of-write", needs: network, bound: manyCallsBound,
 		Rule: "If the answer to a write that follows a read is lost, TryAcquire does not return ErrHeld, Acquire gets the lock that it has taken already, and neither leaves it behind.",
@@ -26,7 +26,7 @@ var answerChecks = []Check{
 
 // loseAnswer lets the first pass requests of call through p, and loses the answer to the next one.
 // It reports whether there was a next one.
-func (t *T) loseAnswer(p *faultproxy.Proxy, pass int, call func()) (lost bool) {
+func (t *tester) loseAnswer(p *faultproxy.Proxy, pass int, call func()) (lost bool) {
 	answered := t.settled(p) + int64(pass)
 	p.HoldRequestsAfter(pass)
 	calling := t.start(func() error { call(); return nil })
@@ -53,7 +53,7 @@ func eachLaterRequest(round func(pass int) (lost bool)) {
 	}
 }
 
-func lostAnswerOfWrite(_ context.Context, t *T) error {
+func lostAnswerOfWrite(_ context.Context, t *tester) error {
 	b, long := t.open(), lock.TTL(t.ttl(time.Minute))
 	try := func(a *client, name string) {
 		_, err := a.try(name, long)
@@ -83,7 +83,7 @@ func lostAnswerOfWrite(_ context.Context, t *T) error {
 	})
 }
 
-func lostAnswerOfUpdate(_ context.Context, t *T) error {
+func lostAnswerOfUpdate(_ context.Context, t *tester) error {
 	b, ttl := t.open(), t.ttl(time.Minute)
 	calls := []func(*client, handle){
 		func(a *client, h handle) { t.wantIsNot("Extend of a held lock", a.extend(h, ttl), lock.ErrLost) },

@@ -9,7 +9,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var clockChecks = []Check{
+var clockChecks = []check{
 	{
 		Name: "client-clock", needs: children, not: onlyClock,
 		Rule: "A lock lasts for its TTL, whatever the wall clocks of its holder and of other clients show.",
@@ -19,7 +19,7 @@ var clockChecks = []Check{
 
 // clientClock gives a holder a clock that is behind, and a rival one that is ahead. Each is wrong
 // by two TTLs, which TLS, Kerberos and signed requests tolerate.
-func clientClock(_ context.Context, t *T) error {
+func clientClock(_ context.Context, t *tester) error {
 	c, name, ttl := t.open(), t.name(), t.ttl(time.Minute)
 	skew := 2 * ttl
 	if t.promise().Fencing != lock.FencingNone { // a store may need a timer for a name's first token
@@ -47,7 +47,7 @@ func clientClock(_ context.Context, t *T) error {
 
 // doSkewed gives one order to a new child process whose clock is wrong by skew, and stands still.
 // Unlike other children, it may crash without failing the check.
-func (t *T) doSkewed(skew time.Duration, o order) error {
+func (t *tester) doSkewed(skew time.Duration, o order) error {
 	c := t.startChild(t.runner.server.URL, skewEnv+"="+skew.String())
 	if _, err := c.answer(opBound, "a child process to open its client"); err != nil {
 		return err

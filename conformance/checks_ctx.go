@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var ctxChecks = []Check{
+var ctxChecks = []check{
 	{
 		Name: "ctx-is-obeyed", needs: network, phase: alone,
 		Rule: "Every call returns soon after its ctx has ended, whatever the store does.",
@@ -28,7 +28,7 @@ var ctxChecks = []Check{
 const ctxBound = 500 * time.Millisecond
 
 // obeysCtx makes each call with a ctx that ends soon, while the store is silent.
-func obeysCtx(ctx context.Context, t *T, what string, a *client, url string, silence, noise func()) error {
+func obeysCtx(ctx context.Context, t *tester, what string, a *client, url string, silence, noise func()) error {
 	held, contended := t.name(), t.name()
 	long := lock.TTL(t.ttl(20 * time.Second))
 	h := a.take(held, long)
@@ -82,7 +82,7 @@ func obeysCtx(ctx context.Context, t *T, what string, a *client, url string, sil
 	return nil
 }
 
-func ctxIsObeyed(ctx context.Context, t *T) error {
+func ctxIsObeyed(ctx context.Context, t *tester) error {
 	return t.all(2, func(i int) error {
 		mode := []faultproxy.Mode{faultproxy.Blackhole, faultproxy.HoldReplies}[i]
 		p := t.proxy()
@@ -93,7 +93,7 @@ func ctxIsObeyed(ctx context.Context, t *T) error {
 	})
 }
 
-func closeIsBounded(ctx context.Context, t *T) error {
+func closeIsBounded(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	a := t.openVia(p)
 	h := a.take(name, lock.TTL(t.ttl(20*time.Second)))

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var detachChecks = []Check{
+var detachChecks = []check{
 	{
 		Name: "detach-outlives-holder", needs: unwrap, not: onlyDetach,
 		Rule: "A detached lock outlasts its TTL, Close and the process that took it, and expires at its time. Then its ticket is stale, and the next holder has a greater token.",
@@ -82,11 +82,11 @@ func onlyNoDetach(g lock.Guarantees) string {
 }
 
 // each runs the cases at the same time.
-func (t *T) each(cases ...func()) error {
+func (t *tester) each(cases ...func()) error {
 	return t.all(len(cases), func(i int) error { cases[i](); return nil })
 }
 
-func detachOutlivesHolder(_ context.Context, t *T) error {
+func detachOutlivesHolder(_ context.Context, t *tester) error {
 	b, ttl := t.open(), t.ttl(2*time.Second)
 	d := t.grain(ttl + time.Second)
 	return t.each(func() {
@@ -114,7 +114,7 @@ func detachOutlivesHolder(_ context.Context, t *T) error {
 	})
 }
 
-func detachKeepsItsTime(_ context.Context, t *T) error {
+func detachKeepsItsTime(_ context.Context, t *tester) error {
 	a, b, ttl := t.open(), t.open(), t.ttl(2*time.Second)
 	short, long := t.grain(ttl+time.Second), t.grain(ttl+t.expiryLag()+500*time.Millisecond)
 	start := func(d time.Duration) detached { return a.detach(a.takeDetachable(t.name(), ttl), d) }
@@ -152,7 +152,7 @@ func detachKeepsItsTime(_ context.Context, t *T) error {
 	})
 }
 
-func detachRacesRenewals(_ context.Context, t *T) error {
+func detachRacesRenewals(_ context.Context, t *tester) error {
 	b, ttl := t.open(), t.ttl(2*time.Second)
 	d := t.grain(ttl + time.Second)
 	// race detaches while four goroutines renew.
@@ -190,7 +190,7 @@ func detachRacesRenewals(_ context.Context, t *T) error {
 	})
 }
 
-func detachCutOffResumer(ctx context.Context, t *T) error {
+func detachCutOffResumer(ctx context.Context, t *tester) error {
 	b, ttl := t.open(), t.ttl(2*time.Second)
 	// intact checks that the lock has lasted, and releases it.
 	intact := func(lease detached, why string) {
@@ -242,7 +242,7 @@ func detachCutOffResumer(ctx context.Context, t *T) error {
 
 var shellSafe = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*$`)
 
-func detachTicket(_ context.Context, t *T) error {
+func detachTicket(_ context.Context, t *tester) error {
 	a, b, c := t.open(), t.open(), t.open()
 	name := t.name() + " '$\n\xff"
 	name += strings.Repeat("n", lock.MaxNameLen-len(name))
@@ -276,7 +276,7 @@ func detachTicket(_ context.Context, t *T) error {
 	return nil
 }
 
-func detachStaleTicket(_ context.Context, t *T) error {
+func detachStaleTicket(_ context.Context, t *tester) error {
 	a, b := t.open(lock.Owner("the same label")), t.open(lock.Owner("the same label"))
 	lease := a.takeDetached()
 	stale := func(when string) {
@@ -299,7 +299,7 @@ func detachStaleTicket(_ context.Context, t *T) error {
 	return nil
 }
 
-func detachOneResumer(_ context.Context, t *T) error {
+func detachOneResumer(_ context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	clients, lease := []*client{a, a, b, t.open()}, a.takeDetached()
 	for range t.count(3, 50) {
@@ -326,7 +326,7 @@ func detachOneResumer(_ context.Context, t *T) error {
 	return nil
 }
 
-func detachOtherPrefix(ctx context.Context, t *T) error {
+func detachOtherPrefix(ctx context.Context, t *tester) error {
 	l, err := t.runner.subject.Open(ctx, withParams(t.runner.server.URL, "prefix=other"+randomText(6)))
 	if errors.Is(err, lock.ErrInvalid) {
 		t.logf("the URL takes no further prefix: %v", err)
@@ -342,7 +342,7 @@ func detachOtherPrefix(ctx context.Context, t *T) error {
 	return nil
 }
 
-func detachBreak(ctx context.Context, t *T) error {
+func detachBreak(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	// shown returns the only entry of the lock.
 	shown := func(lease detached) lock.Entry {
@@ -384,7 +384,7 @@ func detachBreak(ctx context.Context, t *T) error {
 	return nil
 }
 
-func detachIsRefused(_ context.Context, t *T) error {
+func detachIsRefused(_ context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	h := a.take(name) // a call that asks for the lock first returns ErrHeld
 	_, err := b.try(name, lock.Detachable())

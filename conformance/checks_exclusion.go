@@ -9,7 +9,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var exclusionChecks = []Check{
+var exclusionChecks = []check{
 	{
 		Name: "goroutines-exclude",
 		Rule: "Two goroutines of one process, on one Locker, exclude each other.",
@@ -42,7 +42,7 @@ var exclusionChecks = []Check{
 	},
 }
 
-func goroutinesExclude(ctx context.Context, t *T) error {
+func goroutinesExclude(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	h := c.take(name)
 	if err := t.all(2, func(int) error {
@@ -86,7 +86,7 @@ func holdTime(round, caller int) time.Duration {
 	return time.Duration(1+caller%3) * time.Millisecond
 }
 
-func clientsExclude(ctx context.Context, t *T) error {
+func clientsExclude(ctx context.Context, t *tester) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open(), t.open()}
 	var g guard
@@ -116,7 +116,7 @@ func clientsExclude(ctx context.Context, t *T) error {
 	return nil
 }
 
-func sameOwnerExcludes(ctx context.Context, t *T) error {
+func sameOwnerExcludes(ctx context.Context, t *tester) error {
 	name := t.name()
 	label := lock.Owner("the same label")
 	clients := []*client{t.open(label), t.open(label)}
@@ -148,7 +148,7 @@ func sameOwnerExcludes(ctx context.Context, t *T) error {
 	})
 }
 
-func othersGetTheirTurn(ctx context.Context, t *T) error {
+func othersGetTheirTurn(ctx context.Context, t *tester) error {
 	name := t.name()
 	busy, other := t.open(), t.open()
 	stop := make(chan struct{})
@@ -184,7 +184,7 @@ func othersGetTheirTurn(ctx context.Context, t *T) error {
 	return errors.Join(err, t.await("four goroutines to end their loops", 25*time.Second, loops))
 }
 
-func fifo(ctx context.Context, t *T) error {
+func fifo(ctx context.Context, t *tester) error {
 	for range t.count(2, 20) {
 		name := t.name()
 		holder := t.open()
@@ -222,7 +222,7 @@ func fifo(ctx context.Context, t *T) error {
 	return nil
 }
 
-func allOrNone(ctx context.Context, t *T) error {
+func allOrNone(ctx context.Context, t *tester) error {
 	c, rival, prefix := t.open(), t.open(), t.name()
 	names := []string{prefix + "a", prefix + "b", prefix + "c", prefix + "d"}
 	blocker := rival.take(names[1])

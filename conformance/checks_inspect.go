@@ -13,7 +13,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/clock"
 )
 
-var inspectChecks = []Check{
+var inspectChecks = []check{
 	{
 		Name: "inspect", needs: []string{needInspect},
 		Rule: "Inspect returns a lock's holder, with the time since when and the time left, and nothing for a free lock. List finds the lock by the beginning of its name.",
@@ -63,7 +63,7 @@ func (c *client) inspect(name string) []lock.Entry {
 	return all
 }
 
-func inspects(ctx context.Context, t *T) error {
+func inspects(ctx context.Context, t *tester) error {
 	began := time.Now().Add(-time.Second) // clocks may differ a little
 	a, b, name, ttl := t.open(lock.Owner("the holder")), t.open(), t.name(), t.ttl(time.Minute)
 	if all := b.inspect(name); len(all) != 0 {
@@ -111,7 +111,7 @@ func inspects(ctx context.Context, t *T) error {
 	return nil
 }
 
-func inspectsHeldFor(_ context.Context, t *T) error {
+func inspectsHeldFor(_ context.Context, t *tester) error {
 	const wait = 3 * time.Second
 	a, b, c, name := t.open(), t.open(), t.open(), t.name()
 	asked := time.Now()
@@ -150,7 +150,7 @@ func (c *client) wantHeldFor(name, who string, from, to time.Time) {
 	}
 }
 
-func inspectsWaiters(_ context.Context, t *T) error {
+func inspectsWaiters(_ context.Context, t *tester) error {
 	name, c := t.name(), t.open()
 	a := t.open(lock.Owner("0"))
 	h := a.take(name)
@@ -177,7 +177,7 @@ func inspectsWaiters(_ context.Context, t *T) error {
 	return nil
 }
 
-func inspectsHolders(ctx context.Context, t *T) error {
+func inspectsHolders(ctx context.Context, t *tester) error {
 	clients, c, ttl := []*client{t.open(lock.Owner("0")), t.open(lock.Owner("1"))}, t.open(), t.ttl(time.Minute)
 	for kind, has := range map[string]bool{"shared": t.promise().Shared, "slots": t.promise().Slots} {
 		if !has {
@@ -212,7 +212,7 @@ func inspectsHolders(ctx context.Context, t *T) error {
 
 // tells checks what Inspect and List return for the holders "0" and "1". With first = 1
 // the holder "0" has left.
-func (t *T) tells(c *client, name string, ttl time.Duration, first int) error {
+func (t *tester) tells(c *client, name string, ttl time.Duration, first int) error {
 	holders := slices.DeleteFunc(c.inspect(name), func(e lock.Entry) bool { return e.Waits })
 	var listed []lock.Entry
 	for e, err := range lock.List(t.ctx, c.Locker, name) {
@@ -239,7 +239,7 @@ func (t *T) tells(c *client, name string, ttl time.Duration, first int) error {
 	return nil
 }
 
-func inspectDisturbsNobody(_ context.Context, t *T) error {
+func inspectDisturbsNobody(_ context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	asked, over := 0, make(chan struct{})
 	asking := t.start(func() error {
@@ -269,7 +269,7 @@ func inspectDisturbsNobody(_ context.Context, t *T) error {
 	return nil
 }
 
-func breakEndsMinHold(ctx context.Context, t *T) error {
+func breakEndsMinHold(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	a.free(a.take(name, lock.MinHold(t.ttl(30*time.Second))))
 	b.mustBeHeld(name, "its MinHold is not over")
@@ -284,7 +284,7 @@ func breakEndsMinHold(ctx context.Context, t *T) error {
 	return nil
 }
 
-func breaks(ctx context.Context, t *T) error {
+func breaks(ctx context.Context, t *tester) error {
 	a, b, c, name := t.open(), t.open(), t.open(), t.name()
 	ttl := t.ttl(1500 * time.Millisecond)
 	h := a.take(name, lock.TTL(ttl))

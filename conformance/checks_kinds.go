@@ -10,7 +10,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var kindChecks = []Check{
+var kindChecks = []check{
 	{
 		Name: "kinds-are-said",
 		Rule: "The store grants the kinds of lock that it promises. Any other kind gives ErrUnsupported, and a wrong number of slots ErrInvalid.",
@@ -42,7 +42,7 @@ var kindChecks = []Check{
 var kinds = map[string]lock.Option{"shared": lock.Shared(), "slots": lock.Slots(2)}
 
 // eachKind calls f for each kind of lock that the store promises, at the same time.
-func (t *T) eachKind(f func(kind lock.Option) error) error {
+func (t *tester) eachKind(f func(kind lock.Option) error) error {
 	all := []lock.Option{lock.Slots(1)}
 	if t.promise().Shared {
 		all = append(all, lock.Shared())
@@ -53,7 +53,7 @@ func (t *T) eachKind(f func(kind lock.Option) error) error {
 	return t.all(len(all), func(i int) error { return f(all[i]) })
 }
 
-func kindsAreSaid(ctx context.Context, t *T) error {
+func kindsAreSaid(ctx context.Context, t *tester) error {
 	c := t.open()
 	for kind, has := range map[string]bool{"shared": t.promise().Shared, "slots": t.promise().Slots} {
 		h, err := c.try(t.name(), kinds[kind])
@@ -75,7 +75,7 @@ func kindsAreSaid(ctx context.Context, t *T) error {
 	return nil
 }
 
-func readersShare(ctx context.Context, t *T) error {
+func readersShare(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	readers := []handle{a.take(name, lock.Shared()), a.take(name, lock.Shared()), b.take(name, lock.Shared())}
 	for i, h := range readers {
@@ -123,7 +123,7 @@ func (g *sharedGuard) enter(weight int64) error {
 
 func (g *sharedGuard) leave(weight int64) { g.inside.Add(-weight) }
 
-func readersAndWriters(ctx context.Context, t *T) error {
+func readersAndWriters(ctx context.Context, t *tester) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open()}
 	var g sharedGuard
@@ -157,7 +157,7 @@ func readersAndWriters(ctx context.Context, t *T) error {
 	return err
 }
 
-func writerGetsItsTurn(ctx context.Context, t *T) error {
+func writerGetsItsTurn(ctx context.Context, t *tester) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open(), t.open()}
 	stop := make(chan struct{})
@@ -201,7 +201,7 @@ func writerGetsItsTurn(ctx context.Context, t *T) error {
 	return errors.Join(err, t.await("six readers to end their loops", 25*time.Second, readers))
 }
 
-func crashFreesItsPlace(ctx context.Context, t *T) error {
+func crashFreesItsPlace(ctx context.Context, t *tester) error {
 	c := t.open()
 	ttl := t.ttl(time.Second)
 	for kind, has := range map[string]bool{"shared": t.promise().Shared, "slots": t.promise().Slots} {

@@ -12,7 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/clock"
 )
 
-var lifeChecks = []Check{
+var lifeChecks = []check{
 	{
 		Name: "do-releases",
 		Rule: "Do releases the lock when its function returned, panicked or called Goexit, and passes errors and panics on unchanged.",
@@ -66,7 +66,7 @@ func onItsOwn(f func()) (panicked any) {
 	return panicked
 }
 
-func doReleases(ctx context.Context, t *T) error {
+func doReleases(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	do, tryDo := t.runner.subject.seam.do, t.runner.subject.seam.tryDo
 	own := errors.New("the function's own error")
@@ -122,7 +122,7 @@ func doReleases(ctx context.Context, t *T) error {
 	return nil
 }
 
-func doTellsLoss(ctx context.Context, t *T) error {
+func doTellsLoss(ctx context.Context, t *tester) error {
 	a, name := t.open(), t.name()
 	ttl := t.ttl(900 * time.Millisecond)
 	own := errors.New("the function's own error")
@@ -148,7 +148,7 @@ func doTellsLoss(ctx context.Context, t *T) error {
 	return nil
 }
 
-func doWaitsForItsFunction(ctx context.Context, t *T) error {
+func doWaitsForItsFunction(ctx context.Context, t *tester) error {
 	b := t.open()
 	ttl := t.ttl(1500 * time.Millisecond)
 	do := t.runner.subject.seam.do
@@ -214,7 +214,7 @@ func doWaitsForItsFunction(ctx context.Context, t *T) error {
 
 type ctxKey struct{}
 
-func handleContexts(ctx context.Context, t *T) error {
+func handleContexts(ctx context.Context, t *tester) error {
 	c := t.open()
 	actx, cancel := context.WithCancel(context.WithValue(ctx, ctxKey{}, "of Acquire"))
 	lh, err := c.Acquire(actx, t.name())
@@ -255,7 +255,7 @@ func handleContexts(ctx context.Context, t *T) error {
 	return nil
 }
 
-func closes(ctx context.Context, t *T) error {
+func closes(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	long := lock.TTL(t.ttl(time.Minute))
 	names := []string{t.name(), t.name(), t.name()}
@@ -302,7 +302,7 @@ func closes(ctx context.Context, t *T) error {
 	return nil
 }
 
-func zeroHandle(ctx context.Context, t *T) error {
+func zeroHandle(ctx context.Context, t *tester) error {
 	for what, lh := range map[string]*lock.Handle{"nil": nil, "zero": new(lock.Handle)} {
 		h := t.runner.subject.seam.handle(lh)
 		if got := onItsOwn(func() {
@@ -331,7 +331,7 @@ func zeroHandle(ctx context.Context, t *T) error {
 	return nil
 }
 
-func badArguments(ctx context.Context, t *T) error {
+func badArguments(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	options := map[string][]lock.Option{
 		"a nil option":                {nil},
@@ -367,7 +367,7 @@ func badArguments(ctx context.Context, t *T) error {
 	return nil
 }
 
-func observer(ctx context.Context, t *T) error {
+func observer(ctx context.Context, t *tester) error {
 	var mu sync.Mutex
 	var c *client
 	told := make(map[lock.EventKind][]lock.Event)
@@ -412,7 +412,7 @@ func observer(ctx context.Context, t *T) error {
 	return nil
 }
 
-func guarantees(ctx context.Context, t *T) error {
+func guarantees(ctx context.Context, t *tester) error {
 	g := t.promise()
 	if g.Backend == "" {
 		return errors.New("Guarantees do not name the backend")

@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var loadChecks = []Check{
+var loadChecks = []check{
 	{
 		Name: "nothing-leaks", phase: alone,
 		Rule: "The number of goroutines and open files does not grow with the number of operations, and none is left after Close.",
@@ -35,7 +35,7 @@ var loadChecks = []Check{
 }
 
 // settles waits until no more than most goroutines are left.
-func (t *T) settles(what string, most int) {
+func (t *tester) settles(what string, most int) {
 	t.note("%s", what)
 	for deadline := time.Now().Add(5 * time.Second); ; t.pause(20 * time.Millisecond) {
 		n := runtime.NumGoroutine()
@@ -59,7 +59,7 @@ func openFiles() int {
 }
 
 // filesSettle waits until no more than most files are open.
-func (t *T) filesSettle(when string, most int) {
+func (t *tester) filesSettle(when string, most int) {
 	for deadline := time.Now().Add(5 * time.Second); ; t.pause(20 * time.Millisecond) {
 		n := openFiles()
 		if n <= most {
@@ -71,7 +71,7 @@ func (t *T) filesSettle(when string, most int) {
 	}
 }
 
-func nothingLeaks(ctx context.Context, t *T) error {
+func nothingLeaks(ctx context.Context, t *tester) error {
 	before, filesBefore := runtime.NumGoroutine(), openFiles()
 	a, holder := t.open(), t.open()
 	name, held := t.name(), t.name()
@@ -118,7 +118,7 @@ func nothingLeaks(ctx context.Context, t *T) error {
 	return nil
 }
 
-func manyHeldLocks(ctx context.Context, t *T) error {
+func manyHeldLocks(ctx context.Context, t *tester) error {
 	c := t.open()
 	n := t.count(200, 1000)
 	ttl := t.ttl(3 * time.Second)
@@ -165,7 +165,7 @@ func manyHeldLocks(ctx context.Context, t *T) error {
 	})
 }
 
-func tryUnderWaiters(ctx context.Context, t *T) error {
+func tryUnderWaiters(ctx context.Context, t *tester) error {
 	holder, c, name := t.open(), t.open(), t.name()
 	long := lock.TTL(t.ttl(30 * time.Second))
 	h := holder.take(name, long)
@@ -203,7 +203,7 @@ func tryUnderWaiters(ctx context.Context, t *T) error {
 	return t.await("all waits to end when they were cancelled", 2*soon, waiting)
 }
 
-func waitingIsIdle(ctx context.Context, t *T) error {
+func waitingIsIdle(ctx context.Context, t *tester) error {
 	holder, name := t.open(), t.name()
 	long := lock.TTL(t.ttl(time.Minute))
 	h := holder.take(name, long)

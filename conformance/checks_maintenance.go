@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 var named = []string{needMaintenance, needNetwork, needChildren, needHostName}
 
-var maintenanceChecks = []Check{
+var maintenanceChecks = []check{
 	{
 		Name: "moved-name-leaves-running-server", needs: append([]string{needLong}, named...),
 		Rule: "A client follows a host name within 15 s, even if the old address keeps answering.",
@@ -96,7 +96,7 @@ func (w *witness) mustHaveKept(fault string) {
 	w.t.open().mustBeHeld(w.held, "its holder has survived "+fault)
 }
 
-func dnsOutage(_ context.Context, t *T) error {
+func dnsOutage(_ context.Context, t *tester) error {
 	s := t.site(firstIP)
 	w := s.witness(failoverTTL)
 	for _, fault := range []func(){
@@ -113,7 +113,7 @@ func dnsOutage(_ context.Context, t *T) error {
 	return nil
 }
 
-func movedName(_ context.Context, t *T) error {
+func movedName(_ context.Context, t *tester) error {
 	s := t.site(firstIP)
 	w := s.witness(followBound + failoverTTL)
 	s.dns.Set(hostName, secondIP)
@@ -124,7 +124,7 @@ func movedName(_ context.Context, t *T) error {
 	return nil
 }
 
-func movedNameLeavesRunningServer(_ context.Context, t *T) error {
+func movedNameLeavesRunningServer(_ context.Context, t *tester) error {
 	s := t.site(firstIP)
 	w := s.witness(failoverTTL)
 	s.dns.Set(hostName, secondIP)
@@ -141,7 +141,7 @@ func movedNameLeavesRunningServer(_ context.Context, t *T) error {
 	return nil
 }
 
-func silentAddress(_ context.Context, t *T) error {
+func silentAddress(_ context.Context, t *tester) error {
 	s := t.site(firstIP, secondIP)
 	w := s.witness(failoverTTL)
 	inUse := s.first
@@ -154,7 +154,7 @@ func silentAddress(_ context.Context, t *T) error {
 	return nil
 }
 
-func noNewConnections(ctx context.Context, t *T) error {
+func noNewConnections(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	a, b := t.openVia(p), t.open()
 	ttl := t.ttl(3 * time.Second)
@@ -173,7 +173,7 @@ func noNewConnections(ctx context.Context, t *T) error {
 	return nil
 }
 
-func outageIsNotRefusal(_ context.Context, t *T) error {
+func outageIsNotRefusal(_ context.Context, t *tester) error {
 	s, name := t.site(firstIP), t.name()
 	standby, holder := s.child(), t.open()
 	h := holder.take(name, lock.TTL(t.ttl(30*time.Second)))

@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var nameChecks = []Check{
+var nameChecks = []check{
 	{
 		Name: "names-are-separate", bound: manyCallsBound,
 		Rule: "Different names are different locks, and the same name is the same lock, for any string of 1 to 512 bytes.",
@@ -52,7 +52,7 @@ func oddNames() []string {
 	return names
 }
 
-func namesAreSeparate(ctx context.Context, t *T) error {
+func namesAreSeparate(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	names := oddNames()
 	long := lock.TTL(t.ttl(time.Minute))
@@ -111,7 +111,7 @@ func clipAll(names []string) []string {
 	return names[max(0, len(names)-8):]
 }
 
-func nameHashesAreWide(ctx context.Context, t *T) error {
+func nameHashesAreWide(ctx context.Context, t *tester) error {
 	c := t.open()
 	long := lock.TTL(t.ttl(time.Minute))
 	// Pairs that collide in crc32, fnv1a-32, fnv1-32, adler32 and Postgres'
@@ -151,7 +151,7 @@ func nameHashesAreWide(ctx context.Context, t *T) error {
 	}))
 }
 
-func badNames(ctx context.Context, t *T) error {
+func badNames(ctx context.Context, t *tester) error {
 	c, p := t.openMaybeVia()
 	c.mustBeFree(t.name(), opBound, "it was never held") // so that the client has made its connections
 	if sent := t.requestsOf(p, func() { refuseBadNames(ctx, t, c) }); sent > 0 {
@@ -160,7 +160,7 @@ func badNames(ctx context.Context, t *T) error {
 	return nil
 }
 
-func refuseBadNames(ctx context.Context, t *T, c *client) {
+func refuseBadNames(ctx context.Context, t *tester, c *client) {
 	nothing := func(context.Context, *lock.Handle) error { return errors.New("the function of Do ran") }
 	seam := t.runner.subject.seam
 	for _, name := range []string{"", strings.Repeat("n", lock.MaxNameLen+1), strings.Repeat("n", 2_000_000)} {

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/base/clock"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 var network = []string{needNetwork}
 
-var networkChecks = []Check{
+var networkChecks = []check{
 	{
 		Name: "cut-off-holder-stops-first", needs: network, not: onlyClock,
 		Rule: "A holder whose connection falls silent learns of its loss from its own clock, before anyone else gets the lock.",
@@ -40,7 +40,7 @@ var networkChecks = []Check{
 	},
 }
 
-func cutOffHolderStopsFirst(ctx context.Context, t *T) error {
+func cutOffHolderStopsFirst(ctx context.Context, t *tester) error {
 	ttl := t.ttl(800 * time.Millisecond)
 	for range t.count(2, 20) {
 		p, name := t.proxy(), t.name()
@@ -80,7 +80,7 @@ func cutOffHolderStopsFirst(ctx context.Context, t *T) error {
 	return nil
 }
 
-func blipIsSurvived(ctx context.Context, t *T) error {
+func blipIsSurvived(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	a, b := t.openVia(p), t.open()
 	ttl := t.ttl(4 * time.Second)
@@ -108,7 +108,7 @@ func blipIsSurvived(ctx context.Context, t *T) error {
 	return nil
 }
 
-func distanceIsNoFault(ctx context.Context, t *T) error {
+func distanceIsNoFault(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	ttl := t.ttl(3 * time.Second)
 	p.SetMode(faultproxy.Delay(ttl / 24)) // each way
@@ -147,7 +147,7 @@ func distanceIsNoFault(ctx context.Context, t *T) error {
 	return t.await("a high-latency client to get the lock, and to keep it", 2*ttl+2*opBound, waiting)
 }
 
-func givenUpWaitWhileCut(ctx context.Context, t *T) error {
+func givenUpWaitWhileCut(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	a, b, d := t.open(), t.openVia(p), t.open()
 	ttl := t.ttl(time.Second)
@@ -178,7 +178,7 @@ func givenUpWaitWhileCut(ctx context.Context, t *T) error {
 	return nil
 }
 
-func smallestPool(ctx context.Context, t *T) error {
+func smallestPool(ctx context.Context, t *tester) error {
 	a := t.openURL(t.runner.subject.SmallestPool(t.runner.server.URL))
 	names := []string{t.name(), t.name()}
 	ttl := t.ttl(900 * time.Millisecond)

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var outageChecks = []Check{
+var outageChecks = []check{
 	{
 		Name: "release-without-store", needs: network,
 		Rule: "If the store does not confirm a Release, that returns ErrUnavailable or ctx's error, never ErrLost, and continues in the background until the lock is free.",
@@ -33,7 +33,7 @@ var outageChecks = []Check{
 	},
 }
 
-func releaseWithoutStore(ctx context.Context, t *T) error {
+func releaseWithoutStore(ctx context.Context, t *tester) error {
 	return t.eachKind(func(kind lock.Option) error {
 		for _, mode := range []faultproxy.Mode{faultproxy.Blackhole, faultproxy.DropReplies, faultproxy.Refuse} {
 			if mode == faultproxy.Refuse && !t.has(needRejoin) {
@@ -72,7 +72,7 @@ func releaseWithoutStore(ctx context.Context, t *T) error {
 	})
 }
 
-func outageIsNotHeld(ctx context.Context, t *T) error {
+func outageIsNotHeld(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	a := t.openVia(p)
 	a.mustBeFree(name, opBound, "it was never held")
@@ -113,7 +113,7 @@ func outageIsNotHeld(ctx context.Context, t *T) error {
 	return t.await("Acquire to get a free lock when the store was back", 3*soon, waiting)
 }
 
-func waiterHearsOfOutage(ctx context.Context, t *T) error {
+func waiterHearsOfOutage(ctx context.Context, t *tester) error {
 	b := t.open()
 	return t.all(2, func(i int) error {
 		mode := []faultproxy.Mode{faultproxy.Refuse, faultproxy.Blackhole}[i]
@@ -148,7 +148,7 @@ func waiterHearsOfOutage(ctx context.Context, t *T) error {
 // outageBound is how long a waiter may need to learn that the store is down.
 const outageBound = 12 * time.Second
 
-func acquireAfterPartition(ctx context.Context, t *T) error {
+func acquireAfterPartition(ctx context.Context, t *tester) error {
 	p, name := t.proxy(), t.name()
 	a := t.openVia(p)
 	ttl := t.ttl(500 * time.Millisecond)

@@ -13,7 +13,7 @@ import (
 
 var children = []string{needChildren}
 
-var processChecks = []Check{
+var processChecks = []check{
 	{
 		Name: "processes-exclude", needs: children,
 		Rule: "Processes exclude each other under load, and no update under the lock is lost.",
@@ -46,7 +46,7 @@ var processChecks = []Check{
 	},
 }
 
-func processesExclude(ctx context.Context, t *T) error {
+func processesExclude(ctx context.Context, t *tester) error {
 	name, g := t.name(), t.guardDir()
 	c := t.open()
 	// The TTL is longer than any stall of the machine.
@@ -96,7 +96,7 @@ func processesExclude(ctx context.Context, t *T) error {
 	return nil
 }
 
-func stoppedHolder(ctx context.Context, t *T) error {
+func stoppedHolder(ctx context.Context, t *tester) error {
 	c := t.open()
 	ttl := t.ttl(700 * time.Millisecond)
 	for range t.count(2, 20) {
@@ -138,7 +138,7 @@ func stoppedHolder(ctx context.Context, t *T) error {
 	return nil
 }
 
-func stoppedHolderKeeps(ctx context.Context, t *T) error {
+func stoppedHolderKeeps(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	ttl := t.ttl(300 * time.Millisecond)
 	holder := t.child()
@@ -158,7 +158,7 @@ func stoppedHolderKeeps(ctx context.Context, t *T) error {
 	return nil
 }
 
-func crashFrees(ctx context.Context, t *T) error {
+func crashFrees(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	ttl := t.ttl(time.Second)
 	bound := ttl + soon
@@ -194,7 +194,7 @@ func crashFrees(ctx context.Context, t *T) error {
 	return nil
 }
 
-func crashInTheMidst(ctx context.Context, t *T) error {
+func crashInTheMidst(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	ttl := t.ttl(time.Second)
 	for range t.count(3, 50) {
@@ -222,7 +222,7 @@ func crashInTheMidst(ctx context.Context, t *T) error {
 	return nil
 }
 
-func deadWaiters(ctx context.Context, t *T) error {
+func deadWaiters(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	long := t.ttl(time.Minute)
 	h := a.take(name, lock.TTL(long))

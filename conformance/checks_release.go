@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var releaseChecks = []Check{
+var releaseChecks = []check{
 	{
 		Name: "release-frees",
 		Rule: "As soon as Release has returned nil, others can take the lock.",
@@ -59,7 +59,7 @@ var releaseChecks = []Check{
 	},
 }
 
-func releaseFrees(ctx context.Context, t *T) error {
+func releaseFrees(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	for i := range t.count(20, 500) {
 		c, other := a, b
@@ -78,7 +78,7 @@ func releaseFrees(ctx context.Context, t *T) error {
 	return nil
 }
 
-func lateReleaseSparesOthers(ctx context.Context, t *T) error {
+func lateReleaseSparesOthers(ctx context.Context, t *tester) error {
 	a, p := t.openMaybeVia()
 	b, c, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(400 * time.Millisecond)
@@ -98,7 +98,7 @@ func lateReleaseSparesOthers(ctx context.Context, t *T) error {
 	return nil
 }
 
-func releaseIsIdempotent(ctx context.Context, t *T) error {
+func releaseIsIdempotent(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	for range t.count(3, 50) {
 		h := a.take(name)
@@ -131,7 +131,7 @@ func releaseIsIdempotent(ctx context.Context, t *T) error {
 	return nil
 }
 
-func releaseWithEndedCtx(ctx context.Context, t *T) error {
+func releaseWithEndedCtx(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	hctx, cancel := context.WithCancel(ctx)
 	h, err := a.acquire(hctx, name, lock.TTL(t.ttl(time.Minute)))
@@ -149,7 +149,7 @@ func releaseWithEndedCtx(ctx context.Context, t *T) error {
 	return nil
 }
 
-func releaseCause(ctx context.Context, t *T) error {
+func releaseCause(ctx context.Context, t *tester) error {
 	c, p := t.openMaybeVia()
 	name := t.name()
 	ttl := t.ttl(600 * time.Millisecond)
@@ -183,7 +183,7 @@ func releaseCause(ctx context.Context, t *T) error {
 	return nil
 }
 
-func releaseAfterLoss(ctx context.Context, t *T) error {
+func releaseAfterLoss(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	ttl := t.ttl(200 * time.Millisecond)
 	h := c.take(name, lock.TTL(ttl), lock.NoRenew())
@@ -202,7 +202,7 @@ func releaseAfterLoss(ctx context.Context, t *T) error {
 	return nil
 }
 
-func nothingStays(ctx context.Context, t *T) error {
+func nothingStays(ctx context.Context, t *tester) error {
 	// Odd characters would show keys whose names are encoded differently.
 	name := t.name() + "/app:{x}/v1 "
 	a, b := t.open(), t.open()
@@ -230,7 +230,7 @@ func nothingStays(ctx context.Context, t *T) error {
 	return nil
 }
 
-func minHold(ctx context.Context, t *T) error {
+func minHold(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	return t.eachKind(func(kind lock.Option) error {
 		name, ttl := t.name(), t.ttl(400*time.Millisecond)
@@ -263,7 +263,7 @@ func minHold(ctx context.Context, t *T) error {
 	})
 }
 
-func minHoldOutlivesClose(ctx context.Context, t *T) error {
+func minHoldOutlivesClose(ctx context.Context, t *tester) error {
 	b, name := t.open(), t.name()
 	ttl := t.ttl(2 * time.Second)
 	hold := ttl + ttl/2 // longer than the lock would live by itself

@@ -11,7 +11,7 @@ import (
 
 var restart = []string{needRestart}
 
-var serverChecks = []Check{
+var serverChecks = []check{
 	{
 		Name: "paused-server", needs: []string{needPause}, phase: disturbing,
 		Rule: "Every call returns soon after its ctx has ended even if the server hangs, and everything works again when the server resumes.",
@@ -49,7 +49,7 @@ var serverChecks = []Check{
 	},
 }
 
-func pausedServer(ctx context.Context, t *T) error {
+func pausedServer(ctx context.Context, t *tester) error {
 	s := t.runner.server
 	paused := false
 	resume := func() {
@@ -67,7 +67,7 @@ func pausedServer(ctx context.Context, t *T) error {
 	return nil
 }
 
-func shortPause(ctx context.Context, t *T) error {
+func shortPause(ctx context.Context, t *tester) error {
 	ttl := t.ttl(3 * time.Second)
 	hung, err := pauseUnderLock(t, ttl)
 	if err != nil && hung >= ttl/2 { // Pause and Resume took so long, as with containers, that the rule did not apply
@@ -77,7 +77,7 @@ func shortPause(ctx context.Context, t *T) error {
 }
 
 // pauseUnderLock returns an error if a lock is lost, and the longest that the server can have hung.
-func pauseUnderLock(t *T, ttl time.Duration) (hung time.Duration, err error) {
+func pauseUnderLock(t *tester, ttl time.Duration) (hung time.Duration, err error) {
 	c := t.open()
 	h := c.take(t.name(), lock.TTL(ttl))
 	for range t.count(1, 10) {
@@ -98,7 +98,7 @@ func pauseUnderLock(t *T, ttl time.Duration) (hung time.Duration, err error) {
 
 // lateReleases finds stores whose locks belong to a connection, and that check who has
 // the lock when a request comes, not when its turn has come.
-func lateReleases(ctx context.Context, t *T) error {
+func lateReleases(ctx context.Context, t *tester) error {
 	a, b, ttl := t.open(), t.open(), t.ttl(8*time.Second)
 	names := []string{t.name(), t.name(), t.name(), t.name()}
 	next := make([]handle, len(names))
@@ -128,7 +128,7 @@ func lateReleases(ctx context.Context, t *T) error {
 
 // serverWakes finds stores that stop cleaning up after a request without an answer when
 // its TTL has passed. Only an answer from the server may end the cleanup.
-func serverWakes(ctx context.Context, t *T) error {
+func serverWakes(ctx context.Context, t *tester) error {
 	a, b, ttl := t.open(), t.open(), t.ttl(6*time.Second)
 	names := []string{t.name(), t.name()}
 	for _, name := range names {
@@ -155,7 +155,7 @@ func serverWakes(ctx context.Context, t *T) error {
 
 // crash kills the server. It is restarted after the check, unless restart was called
 // before.
-func (t *T) crash() (restart func()) {
+func (t *tester) crash() (restart func()) {
 	down := true
 	restart = func() {
 		if down {
@@ -168,7 +168,7 @@ func (t *T) crash() (restart func()) {
 	return restart
 }
 
-func serverRestart(ctx context.Context, t *T) error {
+func serverRestart(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	name, released, lost := t.name(), t.name(), t.name()
 	ttl := t.ttl(2 * time.Second)
@@ -208,7 +208,7 @@ func serverRestart(ctx context.Context, t *T) error {
 	return nil
 }
 
-func locksSurviveRestart(ctx context.Context, t *T) error {
+func locksSurviveRestart(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	h := a.take(name, lock.TTL(t.ttl(20*time.Second)))
 	records, detaches := t.promise().Records && t.has(needUnwrap), t.promise().Detach && t.has(needUnwrap)
@@ -245,7 +245,7 @@ func locksSurviveRestart(ctx context.Context, t *T) error {
 	return nil
 }
 
-func tokensGrowOverRestart(ctx context.Context, t *T) error {
+func tokensGrowOverRestart(ctx context.Context, t *tester) error {
 	a, name := t.open(), t.name()
 	var last lock.Token
 	for range t.count(2, 10) {

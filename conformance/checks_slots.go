@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var slotChecks = []Check{
+var slotChecks = []check{
 	{
 		Name: "slots", not: onlySlots,
 		Rule: "A lock has as many holders as slots. Except as Guarantees.NumberedSlots says, the smallest n counts if they differ, and an exclusive holder has the lock alone.",
@@ -52,7 +52,7 @@ var slotChecks = []Check{
 // slotsExcludeWriters reports whether every slot conflicts with an exclusive lock on the name.
 func slotsExcludeWriters(g lock.Guarantees) bool { return !g.NumberedSlots || g.Shared }
 
-func slots(ctx context.Context, t *T) error {
+func slots(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	three := lock.Slots(3)
 	held := []handle{a.take(name, three), a.take(name, three), b.take(name, three)}
@@ -90,7 +90,7 @@ func slots(ctx context.Context, t *T) error {
 
 // leastSlotsCount lets holders name different numbers of slots, as while a new one is rolled
 // out. Readers are holders of a lock with any number.
-func leastSlotsCount(t *T, a, b *client) error {
+func leastSlotsCount(t *tester, a, b *client) error {
 	many := []lock.Option{lock.Slots(5)}
 	if t.promise().Shared {
 		many = append(many, lock.Shared())
@@ -117,7 +117,7 @@ func leastSlotsCount(t *T, a, b *client) error {
 	return nil
 }
 
-func slotsUnderLoad(ctx context.Context, t *T) error {
+func slotsUnderLoad(ctx context.Context, t *tester) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open()}
 	var inside atomic.Int64
@@ -137,7 +137,7 @@ func slotsUnderLoad(ctx context.Context, t *T) error {
 	})
 }
 
-func slotsHaveNumbers(ctx context.Context, t *T) error {
+func slotsHaveNumbers(ctx context.Context, t *tester) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open()}
 	var taken [3]atomic.Bool
@@ -172,7 +172,7 @@ func (c *client) mustBeFull(name string, n int, why string) {
 	c.t.wantIs("TryAcquire of a slot while "+why, err, lock.ErrHeld)
 }
 
-func numberedSlots(_ context.Context, t *T) error {
+func numberedSlots(_ context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	name += strings.Repeat("\xff", lock.MaxNameLen-len(name)) // derived names are longer still
 	held := []handle{a.take(name, lock.Slots(2)), a.take(name, lock.Slots(2))}
@@ -199,7 +199,7 @@ func numberedSlots(_ context.Context, t *T) error {
 	return nil
 }
 
-func numberedSlotsAreKept(_ context.Context, t *T) error {
+func numberedSlotsAreKept(_ context.Context, t *tester) error {
 	a, b, name, ttl := t.open(), t.open(), t.name(), t.ttl(time.Second)
 	stays, began, hold := a.take(name, lock.Slots(2)), time.Now(), 3*ttl
 	h := a.take(name, lock.Slots(2), lock.TTL(ttl), lock.MinHold(hold))
@@ -221,7 +221,7 @@ func numberedSlotsAreKept(_ context.Context, t *T) error {
 	return nil
 }
 
-func slotWaiterGetsItsTurn(ctx context.Context, t *T) error {
+func slotWaiterGetsItsTurn(ctx context.Context, t *tester) error {
 	a, b, name, two := t.open(), t.open(), t.name(), lock.Slots(2)
 	stays, h := a.take(name, two), a.take(name, two)
 	done, stop := context.WithCancel(ctx)
@@ -245,7 +245,7 @@ func slotWaiterGetsItsTurn(ctx context.Context, t *T) error {
 	return nil
 }
 
-func breakFreesNumberedSlot(ctx context.Context, t *T) error {
+func breakFreesNumberedSlot(ctx context.Context, t *tester) error {
 	a, b, name, two := t.open(), t.open(), t.name(), lock.Slots(2)
 	stays := b.take(name, two)
 	spared := b.inspect(name)[0]

@@ -9,7 +9,7 @@ import (
 	"github.com/interlock-go/lock"
 )
 
-var tokenChecks = []Check{
+var tokenChecks = []check{
 	{
 		Name: "tokens-grow", not: onlyFencing,
 		Rule: "Each holder's token is greater than those of all earlier holders of the name, whether these released the lock or let it expire.",
@@ -48,7 +48,7 @@ var tokenChecks = []Check{
 }
 
 // token returns the token of a lock that was taken with WithToken.
-func (t *T) token(h handle) lock.Token {
+func (t *tester) token(h handle) lock.Token {
 	token, ok := h.Token()
 	if !ok || token <= 0 {
 		t.fail("Token returns %d, %v for an acquisition with WithToken", token, ok)
@@ -56,7 +56,7 @@ func (t *T) token(h handle) lock.Token {
 	return token
 }
 
-func tokensGrow(ctx context.Context, t *T) error {
+func tokensGrow(ctx context.Context, t *tester) error {
 	name := t.name()
 	clients := []*client{t.open(), t.open(), t.open()}
 	ttl := t.ttl(250 * time.Millisecond)
@@ -94,7 +94,7 @@ func tokensGrow(ctx context.Context, t *T) error {
 	})
 }
 
-func tokensGrowAfterTheft(ctx context.Context, t *T) error {
+func tokensGrowAfterTheft(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	var last lock.Token
 	for i := range t.count(4, 50) {
@@ -113,7 +113,7 @@ func tokensGrowAfterTheft(ctx context.Context, t *T) error {
 	return nil
 }
 
-func tokenStays(ctx context.Context, t *T) error {
+func tokenStays(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	ttl := t.ttl(450 * time.Millisecond)
 	h := c.take(name, lock.WithToken(), lock.TTL(ttl))
@@ -136,7 +136,7 @@ func tokenStays(ctx context.Context, t *T) error {
 	return nil
 }
 
-func staleWriter(ctx context.Context, t *T) error {
+func staleWriter(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(200 * time.Millisecond)
 	var highest lock.Token // as storage keeps it beside its data
@@ -164,7 +164,7 @@ func staleWriter(ctx context.Context, t *T) error {
 	return nil
 }
 
-func tokenAskedFor(ctx context.Context, t *T) error {
+func tokenAskedFor(ctx context.Context, t *tester) error {
 	c := t.open()
 	seen := make(map[lock.Token]bool)
 	name := t.name()
@@ -185,7 +185,7 @@ func tokenAskedFor(ctx context.Context, t *T) error {
 	return nil
 }
 
-func tokenBase(ctx context.Context, t *T) error {
+func tokenBase(ctx context.Context, t *tester) error {
 	const base = 1 << 40
 	plain, based, name := t.open(), t.open(lock.TokenBase(base)), t.name()
 	h := plain.take(name, lock.WithToken())
@@ -203,7 +203,7 @@ func tokenBase(ctx context.Context, t *T) error {
 	return nil
 }
 
-func noTokenIsSaid(ctx context.Context, t *T) error {
+func noTokenIsSaid(ctx context.Context, t *tester) error {
 	c, name := t.open(), t.name()
 	_, err := c.try(name, lock.WithToken())
 	t.wantIs("TryAcquire with WithToken", err, lock.ErrNoToken)

@@ -10,7 +10,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/clock"
 )
 
-var trustChecks = []Check{
+var trustChecks = []check{
 	{
 		Name: "renewal-keeps",
 		Rule: "A lock is renewed for as long as it is held, even after the ctx of its Acquire has ended.",
@@ -55,7 +55,7 @@ var trustChecks = []Check{
 	},
 }
 
-func renewalKeeps(ctx context.Context, t *T) error {
+func renewalKeeps(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	ttl := t.ttl(700 * time.Millisecond)
 	return t.eachKind(func(kind lock.Option) error {
@@ -74,7 +74,7 @@ func renewalKeeps(ctx context.Context, t *T) error {
 	})
 }
 
-func expiryIsToldFirst(ctx context.Context, t *T) error {
+func expiryIsToldFirst(ctx context.Context, t *tester) error {
 	name, ttl := t.name(), t.ttl(800*time.Millisecond)
 	a, b := t.open(), t.open()
 	for range t.count(2, 20) {
@@ -116,7 +116,7 @@ func expiryIsToldFirst(ctx context.Context, t *T) error {
 	return nil
 }
 
-func theftIsTold(ctx context.Context, t *T) error {
+func theftIsTold(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(1500 * time.Millisecond)
 	h := a.take(name, lock.TTL(ttl))
@@ -146,7 +146,7 @@ func theftIsTold(ctx context.Context, t *T) error {
 	return nil
 }
 
-func acquireAfterTheft(ctx context.Context, t *T) error {
+func acquireAfterTheft(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(900 * time.Millisecond)
 	old := a.take(name, lock.TTL(ttl))
@@ -170,7 +170,7 @@ func acquireAfterTheft(ctx context.Context, t *T) error {
 	}))
 }
 
-func extendAfterExpiry(ctx context.Context, t *T) error {
+func extendAfterExpiry(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open()
 	ttl := t.ttl(300 * time.Millisecond)
 	for _, inBetween := range []bool{false, true} {
@@ -199,7 +199,7 @@ func extendAfterExpiry(ctx context.Context, t *T) error {
 	return nil
 }
 
-func extend(ctx context.Context, t *T) error {
+func extend(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	g := t.promise()
 	ttl := t.ttl(600 * time.Millisecond)
@@ -263,7 +263,7 @@ func extend(ctx context.Context, t *T) error {
 	return nil
 }
 
-func maxHold(ctx context.Context, t *T) error {
+func maxHold(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(800 * time.Millisecond)
 	most := ttl / 2
@@ -294,7 +294,7 @@ func maxHold(ctx context.Context, t *T) error {
 	return nil
 }
 
-func grace(ctx context.Context, t *T) error {
+func grace(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl, more := t.ttl(400*time.Millisecond), t.grain(800*time.Millisecond)
 	if onlyClock(t.promise()) != "" {
@@ -327,7 +327,7 @@ func grace(ctx context.Context, t *T) error {
 	return nil
 }
 
-func handlesAreConcurrent(ctx context.Context, t *T) error {
+func handlesAreConcurrent(ctx context.Context, t *tester) error {
 	c := t.open()
 	ttl := t.ttl(5 * time.Second)
 	return t.all(t.count(10, 100), func(i int) error {

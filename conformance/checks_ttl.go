@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var ttlChecks = []Check{
+var ttlChecks = []check{
 	{
 		Name: "ttl-is-kept", not: onlyClock,
 		Rule: "A lock without renewal is free soon after its TTL, and not a millisecond earlier.",
@@ -29,7 +29,7 @@ var ttlChecks = []Check{
 	},
 }
 
-func ttlIsKept(ctx context.Context, t *T) error {
+func ttlIsKept(ctx context.Context, t *tester) error {
 	ttls := []time.Duration{t.promise().MinTTL}
 	for _, ms := range []int{100, 500, 999, 1001, 1500} {
 		if d := time.Duration(ms) * time.Millisecond; d > ttls[0] {
@@ -69,7 +69,7 @@ func ttlIsKept(ctx context.Context, t *T) error {
 	})
 }
 
-func badTTL(ctx context.Context, t *T) error {
+func badTTL(ctx context.Context, t *tester) error {
 	g := t.promise()
 	if g.MinTTL <= 0 || g.MinTTL > g.MaxTTL {
 		return fmt.Errorf("Guarantees say MinTTL %v, MaxTTL %v", g.MinTTL, g.MaxTTL)
@@ -108,7 +108,7 @@ func badTTL(ctx context.Context, t *T) error {
 	return nil
 }
 
-func shortestTTL(ctx context.Context, t *T) error {
+func shortestTTL(ctx context.Context, t *tester) error {
 	ttl := t.promise().MinTTL
 	var renewals counter
 	c := t.open(lock.Observe(renewals.observe(lock.EventRenew)))

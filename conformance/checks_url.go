@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var urlChecks = []Check{
+var urlChecks = []check{
 	{
 		Name: "url-mistakes", needs: []string{needURL},
 		Rule: "An unknown, repeated, misspelled or malformed parameter, or any other mistake in a URL, gives ErrInvalid before any connection is made, and the error names it.",
@@ -32,7 +33,7 @@ var urlChecks = []Check{
 	},
 	{
 		Name: "url-password", needs: []string{needURL, needLogin},
-		Rule: "A password in a URL is percent-decoded once, and a plus stays a plus. A wrong password gives ErrRefused, a malformed one ErrInvalid, and no error shows it.",
+		Rule: "A password in a URL is percent-decoded once, a plus stays a plus, and a character with only one reading needs no encoding. A wrong password gives ErrRefused, a malformed one ErrInvalid, and no error shows it.",
 		run:  urlPassword,
 	},
 	{
@@ -44,13 +45,13 @@ var urlChecks = []Check{
 
 // withParams adds parameters to a URL.
 func withParams(url, params string) string {
-	if strings.Contains(url, "?") {
+	if strings.Contains(driver.TrimURL(url), "?") {
 		return url + "&" + params
 	}
 	return url + "?" + params
 }
 
-func urlMistakes(ctx context.Context, t *T) error {
+func urlMistakes(ctx context.Context, t *tester) error {
 	url := t.runner.server.URL
 	if t.has(needNetwork) {
 		// A client that dials before it checks the URL gets a refused connection first.
@@ -100,7 +101,7 @@ func urlMistakes(ctx context.Context, t *T) error {
 	return nil
 }
 
-func urlDurations(ctx context.Context, t *T) error {
+func urlDurations(ctx context.Context, t *tester) error {
 	for text, want := range map[string]time.Duration{"120s": 2 * time.Minute, "2m": 2 * time.Minute, "61500ms": 61500 * time.Millisecond} {
 		if want != t.grain(want) {
 			continue
@@ -115,7 +116,7 @@ func urlDurations(ctx context.Context, t *T) error {
 	return nil
 }
 
-func urlSettings(ctx context.Context, t *T) error {
+func urlSettings(ctx context.Context, t *tester) error {
 	ttl := t.ttl(300 * time.Millisecond)
 	var renewals counter
 	c := t.openURL(withParams(t.runner.server.URL, "ttl="+ttl.String()+"&renew=false&owner=a%20b"), lock.Observe(renewals.observe(lock.EventRenew)))
@@ -146,13 +147,14 @@ func withUser(url, userinfo string) string {
 	return scheme + "://" + userinfo + "@" + rest
 }
 
-func urlPassword(ctx context.Context, t *T) error {
+func urlPassword(ctx context.Context, t *tester) error {
 	server := t.runner.server
 	user := "conformance-" + randomText(6)
 	const secret = "S3CR3T"
 	for password, written := range map[string]string{
 		secret + "p@ss:/?#[]!$&()*+,;=% \"é": neturl.UserPassword("", secret+"p@ss:/?#[]!$&()*+,;=% \"é").String()[1:],
 		secret + "+a+b":                      secret + "+a%2Bb",
+		secret + "<[^{|?#@x":                 secret + "<[^{|?#@x",
 	} {
 		t.must(server.Login(ctx, user, password))
 		if err := caught(func() error {
@@ -167,10 +169,8 @@ func urlPassword(ctx context.Context, t *T) error {
 		"a wrong password":      user + ":" + secret + "wrong",
 		"a broken escape":       user + ":" + secret + "%zz",
 		"an escape cut off":     user + ":" + secret + "%2",
-		"a raw @ in a password": user + ":" + secret + "@x",
 		"a raw / in a password": user + ":" + secret + "/x",
-		"a raw # in a password": user + ":" + secret + "#x",
-		"a raw ? in a password": user + ":" + secret + "?x",
+		"a raw @ before a ?":    user + ":x@" + secret + "?x=",
 		"a space in a password": user + ":" + secret + " x",
 		"a NUL in a password":   user + ":" + secret + "\x00x",
 	} {
@@ -204,7 +204,7 @@ func urlPassword(ctx context.Context, t *T) error {
 	return nil
 }
 
-func urlIPv6(ctx context.Context, t *T) error {
+func urlIPv6(ctx context.Context, t *tester) error {
 	server, err := t.runner.serverAddr()
 	t.must(err)
 	p, err := faultproxy.Listen("[::1]:0", server)

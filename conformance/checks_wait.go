@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/internal/base/clock"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-var waitChecks = []Check{
+var waitChecks = []check{
 	{
 		Name: "held-says-who",
 		Rule: "An ErrHeld is a *HeldError with the lock's name and, if a clock ends the lock, the time left. It names the holder's owner or none, and is not ErrUnavailable.",
@@ -62,7 +62,7 @@ var waitChecks = []Check{
 	},
 }
 
-func heldSaysWho(ctx context.Context, t *T) error {
+func heldSaysWho(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(5 * time.Second)
 	h := a.take(name, lock.TTL(ttl))
@@ -98,7 +98,7 @@ func heldSaysWho(ctx context.Context, t *T) error {
 	return nil
 }
 
-func ownerIsShown(ctx context.Context, t *T) error {
+func ownerIsShown(ctx context.Context, t *tester) error {
 	a, b := t.open(), t.open(lock.Owner("another's label"))
 	for _, label := range []string{"web-1:4711", "a label\nwith: \"odd\" {characters} ünï\x00", string(make([]byte, lock.MaxOwnerLen))} {
 		name := t.name()
@@ -116,7 +116,7 @@ func ownerIsShown(ctx context.Context, t *T) error {
 	return nil
 }
 
-func ctxEndsWait(ctx context.Context, t *T) error {
+func ctxEndsWait(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
@@ -162,7 +162,7 @@ func (c *client) tried(h *lock.Handle, err error) (handle, error) {
 	return c.either("TryAcquire", h, err)
 }
 
-func givenUpWait(ctx context.Context, t *T) error {
+func givenUpWait(ctx context.Context, t *tester) error {
 	a, b, d, name := t.open(), t.open(), t.open(), t.name()
 	h := a.take(name, lock.TTL(t.ttl(time.Minute)))
 	n := t.count(20, 50)
@@ -193,7 +193,7 @@ func givenUpWait(ctx context.Context, t *T) error {
 	return nil
 }
 
-func cancelRacesGrant(ctx context.Context, t *T) error {
+func cancelRacesGrant(ctx context.Context, t *tester) error {
 	a, b, d, name := t.open(), t.open(), t.open(), t.name()
 	long := lock.TTL(t.ttl(time.Minute))
 	got := 0
@@ -232,7 +232,7 @@ func cancelRacesGrant(ctx context.Context, t *T) error {
 	return nil
 }
 
-func releaseWakes(ctx context.Context, t *T) error {
+func releaseWakes(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	long := lock.TTL(t.ttl(time.Minute))
 	var worst time.Duration
@@ -258,7 +258,7 @@ func releaseWakes(ctx context.Context, t *T) error {
 	return nil
 }
 
-func waitedLockHasFullTTL(_ context.Context, t *T) error {
+func waitedLockHasFullTTL(_ context.Context, t *tester) error {
 	a, ttl := t.open(), t.ttl(lock.DefaultTTL)
 	return t.eachKind(func(kind lock.Option) error {
 		b, p := t.openMaybeVia()
@@ -297,7 +297,7 @@ func waitedLockHasFullTTL(_ context.Context, t *T) error {
 	})
 }
 
-func noLostWakeup(ctx context.Context, t *T) error {
+func noLostWakeup(ctx context.Context, t *tester) error {
 	name := t.name()
 	var lastFree atomic.Int64 // clock.Common at the last release; 0 while the lock is held
 	var worst atomic.Int64
@@ -330,7 +330,7 @@ func noLostWakeup(ctx context.Context, t *T) error {
 	return err
 }
 
-func expiryWakes(ctx context.Context, t *T) error {
+func expiryWakes(ctx context.Context, t *tester) error {
 	a, b, name := t.open(), t.open(), t.name()
 	ttl := t.ttl(400 * time.Millisecond)
 	began := time.Now()

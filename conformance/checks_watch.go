@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/leader"
 )
 
-var watchChecks = []Check{
+var watchChecks = []check{
 	{
 		Name: "watch-reports-changes", needs: []string{needInspect}, not: onlyWatch,
 		Rule: "A follower learns at once of each new holder, and that there is none. A waiter or a renewal is no change.",
@@ -44,7 +44,7 @@ const pollBound = 5*time.Second + soon
 
 // follower has what leader.Watch yields, apart from outages.
 type follower struct {
-	t       *T
+	t       *tester
 	leaders chan *lock.Entry
 	ended   <-chan error
 }
@@ -114,7 +114,7 @@ func (f *follower) wantHolder(c *client, name string, bound time.Duration, what 
 	}
 }
 
-func watchReportsChanges(_ context.Context, t *T) error {
+func watchReportsChanges(_ context.Context, t *tester) error {
 	a, b, name, ttl := t.open(), t.open(), t.name(), t.ttl(time.Minute)
 	f := t.open().follow(name)
 	f.wantNone(opBound, "that the lock was never held")
@@ -134,7 +134,7 @@ func watchReportsChanges(_ context.Context, t *T) error {
 	return nil
 }
 
-func watchReportsExpiry(_ context.Context, t *T) error {
+func watchReportsExpiry(_ context.Context, t *tester) error {
 	a, p := t.openMaybeVia()
 	b, name, ttl := t.open(), t.name(), t.ttl(time.Second)
 	f := b.follow(name)
@@ -151,7 +151,7 @@ func watchReportsExpiry(_ context.Context, t *T) error {
 	return nil
 }
 
-func watchSurvivesCut(_ context.Context, t *T) error {
+func watchSurvivesCut(_ context.Context, t *tester) error {
 	p, a, name, ttl := t.proxy(), t.open(), t.name(), lock.TTL(t.ttl(time.Minute))
 	f := t.openVia(p).follow(name)
 	f.wantNone(opBound, "that the lock was never held")

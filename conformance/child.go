@@ -76,14 +76,14 @@ func (e *remoteError) Is(target error) bool {
 // concurrently.
 type process struct {
 	*child.Process
-	t       *T
+	t       *tester
 	replies chan reply // closed when the process ends
 }
 
 // child starts a process, which is killed after the check.
-func (t *T) child() *process { return t.childAt(t.runner.server.URL) }
+func (t *tester) child() *process { return t.childAt(t.runner.server.URL) }
 
-func (t *T) childAt(url string, env ...string) *process {
+func (t *tester) childAt(url string, env ...string) *process {
 	c := t.startChild(url, env...)
 	t.cleanup(func() error {
 		c.Kill()
@@ -99,7 +99,7 @@ func (t *T) childAt(url string, env ...string) *process {
 }
 
 // startChild does not wait for the first reply, which says whether the client has opened.
-func (t *T) startChild(url string, env ...string) *process {
+func (t *tester) startChild(url string, env ...string) *process {
 	path, err := program()
 	t.must(err)
 	cmd := exec.Command(path, t.runner.options.Args...)

@@ -17,12 +17,8 @@ import (
 	"github.com/interlock-go/lock/internal/harness/nameserver"
 )
 
-// Child returns at once, unless this process is a child of the suite. Then it carries out
-// the suite's orders, and ends the process. Run calls it first. A program that uses
-// Verify must call it before anything else.
-func Child(s Subject) { childOf(nil, s) }
-
-// childOf is Child in a test, which may be nil.
+// childOf returns at once, unless this process is a child of the suite. Then it carries out the
+// suite's orders, and ends the process.
 func childOf(test any, s Subject) {
 	url, ok := os.LookupEnv(childEnv)
 	if !ok {

@@ -57,7 +57,7 @@ func (s *seam) fill() {
 // client is a Locker with the tools for checks.
 type client struct {
 	lock.Locker
-	t *T
+	t *tester
 }
 
 // opBound is how long an operation may take on a busy machine if it need not wait for a
@@ -224,7 +224,7 @@ func (c *client) mustBeFree(name string, within time.Duration, why string) {
 }
 
 // lossOf waits until the handle's Context has ended, and returns its cause.
-func (t *T) lossOf(h handle, bound time.Duration, what string) error {
+func (t *tester) lossOf(h handle, bound time.Duration, what string) error {
 	t.note("%s", what)
 	timer := time.NewTimer(bound)
 	defer timer.Stop()
@@ -239,7 +239,7 @@ func (t *T) lossOf(h handle, bound time.Duration, what string) error {
 
 // wantLost fails the check unless cause is a correct LostError for the lock, with one of
 // causes.
-func (t *T) wantLost(cause error, name string, causes ...lock.LossCause) {
+func (t *tester) wantLost(cause error, name string, causes ...lock.LossCause) {
 	var lost *lock.LostError
 	if !errors.Is(cause, lock.ErrLost) || !errors.As(cause, &lost) {
 		t.fail("the cause of the loss is %v, want a *LostError", cause)
@@ -259,7 +259,7 @@ func (t *T) wantLost(cause error, name string, causes ...lock.LossCause) {
 }
 
 // wantIs fails the check unless err is each of the targets.
-func (t *T) wantIs(what string, err error, targets ...error) {
+func (t *tester) wantIs(what string, err error, targets ...error) {
 	if err == nil {
 		t.fail("%s gave no error, want %v", what, targets)
 	}
@@ -271,7 +271,7 @@ func (t *T) wantIs(what string, err error, targets ...error) {
 }
 
 // wantIsNot fails the check if err is one of the targets.
-func (t *T) wantIsNot(what string, err error, targets ...error) {
+func (t *tester) wantIsNot(what string, err error, targets ...error) {
 	for _, target := range targets {
 		if errors.Is(err, target) {
 			t.fail("%s gave %w, which must not be %v", what, err, fmt.Sprint(target))

@@ -17,7 +17,7 @@ type detached struct {
 }
 
 // withToken asks for a token if the store has any.
-func (t *T) withToken(opts ...lock.Option) []lock.Option {
+func (t *tester) withToken(opts ...lock.Option) []lock.Option {
 	if t.promise().Fencing != lock.FencingNone {
 		return append(opts, lock.WithToken())
 	}

@@ -21,7 +21,7 @@
 // missing ability in Subject.Without: see [Abilities].
 //
 // The check client-clock runs clients whose clock is wrong and stands still, in child processes.
-// It is reported as not run if the client then gives no answer, and without a [testing.T].
+// It is reported as not run if the client then gives no answer.
 //
 // A check is retried only if it failed on timing while the test process measurably stalled,
 // and the log then says so. Any other failure, such as two holders, is final.
@@ -115,7 +115,7 @@ func Run[T TestingT[T]](t T, s Subject) {
 	childOf(t, s)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	r, err := newRunner(s, Options{Args: []string{"-test.run=" + pattern(t.Name()), "-test.count=1", "-test.timeout=10m"}})
+	r, err := newRunner(s, runOptions{Args: []string{"-test.run=" + pattern(t.Name()), "-test.count=1", "-test.timeout=10m"}})
 	if err != nil {
 		t.Errorf("%v", err)
 		return
@@ -149,11 +149,11 @@ func runPhase[T TestingT[T]](ctx context.Context, t T, r *runner, p phase) {
 			continue
 		}
 		if reason := r.skip(c); reason != "" {
-			r.record(Outcome{Check: c, Skipped: reason})
+			r.record(outcome{Check: c, Skipped: reason})
 			continue
 		}
 		t.Run(c.Name, func(t T) {
-			done := make(chan Outcome, 1)
+			done := make(chan outcome, 1)
 			go func() { done <- r.perform(ctx, c) }()
 			if p == together {
 				t.Parallel()

@@ -3,7 +3,9 @@ package conformance
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,7 +29,58 @@ func (s Subject) With(x Seam) Subject {
 	return s
 }
 
-// ChildOf is Child as Run calls it.
+// The types of Verify.
+type (
+	Options = runOptions
+	Result  = result
+)
+
+// Checks returns all checks, in the order in which they run.
+func Checks() []check { return checks }
+
+// Verify runs the suite without a testing.T. It returns an error only if the suite
+// could not run; failed checks are in the Result.
+func Verify(ctx context.Context, s Subject, o Options) (*Result, error) {
+	r, err := newRunner(s, o)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.start(ctx); err != nil {
+		return nil, err
+	}
+	for _, p := range []phase{together, alone, disturbing} {
+		var running sync.WaitGroup
+		for _, c := range checks {
+			if c.phase != p || len(o.Only) > 0 && !slices.Contains(o.Only, c.Name) {
+				continue
+			}
+			if reason := r.skip(c); reason != "" {
+				r.record(outcome{Check: c, Skipped: reason})
+				continue
+			}
+			if p == together {
+				running.Go(func() { r.record(r.perform(ctx, c)) })
+			} else {
+				r.record(r.perform(ctx, c))
+			}
+		}
+		running.Wait()
+	}
+	return &r.result, r.stop()
+}
+
+// Err returns the failures, each with the broken rule.
+func (r *result) Err() error {
+	var errs []error
+	for _, o := range r.Outcomes {
+		if o.Err != nil {
+			errs = append(errs, o.failure())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// ChildOf exports childOf.
 func ChildOf(t *testing.T, s Subject) { childOf(t, s) }
 
 // ChecksWithRemedy returns the names in remedies.
@@ -39,7 +92,7 @@ func ChecksWithRemedy() (names []string) {
 }
 
 // Alone reports whether a check measures, and so has to run by itself.
-func (c Check) Alone() bool { return c.phase == alone }
+func (c check) Alone() bool { return c.phase == alone }
 
 // PerformWithin runs the check of that name by itself with another bound.
 func PerformWithin(ctx context.Context, s Subject, name string, bound time.Duration) error {

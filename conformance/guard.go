@@ -74,7 +74,7 @@ func (g dirGuard) visits() (int, error) {
 }
 
 // guardDir returns a dirGuard that is removed after the check.
-func (t *T) guardDir() dirGuard {
+func (t *tester) guardDir() dirGuard {
 	dir, err := os.MkdirTemp("", "interlock-conformance-")
 	t.must(err)
 	t.cleanup(func() error { return os.RemoveAll(dir) })

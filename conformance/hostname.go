@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/nameserver"
 	"github.com/interlock-go/lock/internal/harness/ports"
 )
@@ -23,14 +23,14 @@ const (
 
 // site is the server behind hostName, with a proxy on each address and the same port.
 type site struct {
-	t             *T
+	t             *tester
 	dns           *nameserver.Server
 	server, port  string
 	first, second *faultproxy.Proxy
 }
 
 // site starts a nameserver that answers with ips, and the proxies.
-func (t *T) site(ips ...string) *site {
+func (t *tester) site(ips ...string) *site {
 	dns, err := nameserver.Start()
 	t.must(err)
 	t.cleanup(dns.Close)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/memory"
 )
 
@@ -47,7 +48,7 @@ func maintained(flaw string) conformance.Subject {
 // brokenMemory is a store in memory whose client has the flaw. It wakes waiters
 // at once.
 func brokenMemory(flaw string) conformance.Subject {
-	s := memory.NewStore()
+	s := memstore.New()
 	return conformance.Subject{
 		InProcess: true,
 		Start: func(context.Context) (*conformance.Server, error) {
@@ -85,7 +86,7 @@ func noTokens(flaw string) conformance.Subject {
 func alonePerProcess(string) conformance.Subject {
 	s := broken("")
 	s.Open = func(ctx context.Context, _ string, opts ...lock.SetupOption) (lock.Locker, error) {
-		return memory.New(ctx, memory.Named("alone"), opts...)
+		return memory.New(context.Background(), memory.Named("alone"), opts...)
 	}
 	return s
 }
@@ -264,7 +265,7 @@ var mutants = []mutant{
 func TestChild(t *testing.T) { conformance.ChildOf(t, broken("")) }
 
 // TestAloneChild is what those of alonePerProcess run.
-func TestAloneChild(t *testing.T) { conformance.Child(alonePerProcess("")) }
+func TestAloneChild(t *testing.T) { conformance.ChildOf(t, alonePerProcess("")) }
 
 func childArgs(test string) []string {
 	return []string{"-test.run=^" + test + "$", "-test.count=1", "-test.timeout=10m"}

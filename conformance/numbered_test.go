@@ -7,13 +7,13 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/storekit/slot"
-	"github.com/interlock-go/lock/memory"
 )
 
 // numbered is a store in memory whose semaphores are numbered locks with the flaw.
 func numbered(flaw string) conformance.Subject {
-	locks, s := memory.NewStore(), brokenMemory("")
+	locks, s := memstore.New(), brokenMemory("")
 	s.Open = func(_ context.Context, _ string, opts ...lock.SetupOption) (lock.Locker, error) {
 		return lock.New(&numberedStore{Store: locks, flaw: flaw}, opts...)
 	}
@@ -21,7 +21,7 @@ func numbered(flaw string) conformance.Subject {
 }
 
 type numberedStore struct {
-	*memory.Store
+	*memstore.Store
 	slots slot.Numbered
 	flaw  string
 }

@@ -115,7 +115,7 @@ var remedies = []struct{ checks, advice string }{
 
 // remedy returns what to check after a failure, or "". One mistake can fail many checks, so its
 // symptom counts before the name of the check.
-func (o Outcome) remedy() string {
+func (o outcome) remedy() string {
 	lost, isLost := errors.AsType[*lock.LostError](o.Err)
 	entryWasTaken := isLost && lost.Cause == lock.CauseTaken
 	switch {
@@ -135,12 +135,12 @@ func (o Outcome) remedy() string {
 }
 
 // mayLoseEntry reports whether the check's own fault can explain a missing entry.
-func mayLoseEntry(c Check) bool {
+func mayLoseEntry(c check) bool {
 	return c.Name == "lost-answer-of-update" || slices.Contains(c.needs, needSteal)
 }
 
 // failure returns the error of a failed check, with its rule and any remedy.
-func (o Outcome) failure() error {
+func (o outcome) failure() error {
 	err := fmt.Errorf("%s: %w\nthe rule: %s", o.Check.Name, o.Err, o.Check.Rule)
 	if remedy := o.remedy(); remedy != "" {
 		return fmt.Errorf("%w\nwhat to check: %s", err, remedy)

@@ -128,7 +128,7 @@ func inMemory(without ...string) conformance.Subject {
 			return &conformance.Server{URL: "memory://bare"}, nil
 		},
 		Open: func(ctx context.Context, _ string, opts ...lock.SetupOption) (lock.Locker, error) {
-			return memory.New(ctx, memory.Named("bare"), opts...)
+			return memory.New(context.Background(), memory.Named("bare"), opts...)
 		},
 		Without: without,
 	}

@@ -12,15 +12,15 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
-// T has the tools for a check. Everything that a check opens or starts through it is closed
+// tester has the tools for a check. Everything that a check opens or starts through it is closed
 // after the check.
-type T struct {
+type tester struct {
 	runner *runner
-	check  Check
+	check  check
 	ctx    context.Context
 	step   atomic.Pointer[string]
 
@@ -34,13 +34,13 @@ type abort struct{ err error }
 
 // must aborts the check if err is not nil. Like fail, it works only on the check's own
 // goroutine and on those of T.all and T.start.
-func (t *T) must(err error) {
+func (t *tester) must(err error) {
 	if err != nil {
 		panic(abort{err})
 	}
 }
 
-func (t *T) fail(format string, args ...any) { panic(abort{fmt.Errorf(format, args...)}) }
+func (t *tester) fail(format string, args ...any) { panic(abort{fmt.Errorf(format, args...)}) }
 
 // orNone makes an error that may be nil fit for the verb %w.
 func orNone(err error) error {
@@ -65,25 +65,25 @@ func caught(f func() error) (err error) {
 }
 
 // logf adds a line to the report.
-func (t *T) logf(format string, args ...any) {
+func (t *tester) logf(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.log = append(t.log, fmt.Sprintf(format, args...))
 }
 
-func (t *T) lines() []string {
+func (t *tester) lines() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return append([]string(nil), t.log...)
 }
 
 // note records what the check is about to do, for the report if it hangs.
-func (t *T) note(format string, args ...any) {
+func (t *tester) note(format string, args ...any) {
 	s := fmt.Sprintf(format, args...)
 	t.step.Store(&s)
 }
 
-func (t *T) doing() string {
+func (t *tester) doing() string {
 	if s := t.step.Load(); s != nil {
 		return *s
 	}
@@ -91,13 +91,13 @@ func (t *T) doing() string {
 }
 
 // cleanup registers f to run after the check, last first.
-func (t *T) cleanup(f func() error) {
+func (t *tester) cleanup(f func() error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.cleanups = append(t.cleanups, f)
 }
 
-func (t *T) cleanUp() error {
+func (t *tester) cleanUp() error {
 	var errs []error
 	for {
 		t.mu.Lock()
@@ -117,7 +117,7 @@ func (t *T) cleanUp() error {
 
 // has reports whether an optional ability is there. If it is missing and Subject.Without
 // does not name it, the check fails.
-func (t *T) has(ability string) bool {
+func (t *tester) has(ability string) bool {
 	if t.runner.without(ability) != "" {
 		return false
 	}
@@ -125,15 +125,15 @@ func (t *T) has(ability string) bool {
 	return true
 }
 
-func (t *T) promise() lock.Guarantees { return t.runner.promise }
+func (t *tester) promise() lock.Guarantees { return t.runner.promise }
 
 // name returns a lock name that nobody else uses, not even an earlier attempt of the check.
-func (t *T) name() string {
+func (t *tester) name() string {
 	return fmt.Sprintf("%s/%s/%d", t.runner.prefix, t.check.Name, t.runner.serial.Add(1))
 }
 
 // count returns how often a loop runs: short, or long in a long run.
-func (t *T) count(short, long int) int {
+func (t *tester) count(short, long int) int {
 	if t.runner.subject.Long {
 		return long
 	}
@@ -141,11 +141,11 @@ func (t *T) count(short, long int) int {
 }
 
 // ttl returns d, or the backend's shortest TTL if that is longer, rounded by grain.
-func (t *T) ttl(d time.Duration) time.Duration { return t.grain(max(d, t.promise().MinTTL)) }
+func (t *tester) ttl(d time.Duration) time.Duration { return t.grain(max(d, t.promise().MinTTL)) }
 
 // grain rounds a TTL up to whole seconds if the backend's shortest TTL is in whole
 // seconds: such a backend may refuse fractions.
-func (t *T) grain(d time.Duration) time.Duration {
+func (t *tester) grain(d time.Duration) time.Duration {
 	if least := t.promise().MinTTL; least < time.Second || least%time.Second != 0 {
 		return d
 	}
@@ -155,7 +155,7 @@ func (t *T) grain(d time.Duration) time.Duration {
 // expiryLag is the time within which a lock that was renewed must reach a waiter after its expiry.
 // If the store's clock has only seconds, both the renewal and the expiry are rounded up. Such a
 // store cannot offer a TTL of one second.
-func (t *T) expiryLag() time.Duration {
+func (t *tester) expiryLag() time.Duration {
 	if t.promise().MinTTL <= time.Second {
 		return soon
 	}
@@ -164,7 +164,7 @@ func (t *T) expiryLag() time.Duration {
 
 // settled returns the proxy's count of requests once it no longer grows: a client may send
 // acknowledgements shortly after an answer.
-func (t *T) settled(p *faultproxy.Proxy) int64 {
+func (t *tester) settled(p *faultproxy.Proxy) int64 {
 	n := p.Requests()
 	for range 40 {
 		t.pause(50 * time.Millisecond)
@@ -179,7 +179,7 @@ func (t *T) settled(p *faultproxy.Proxy) int64 {
 
 // requestsOf returns how many requests refuse sends through p, which may be nil. A heartbeat or a
 // sweep in the background may come in between, but not each time.
-func (t *T) requestsOf(p *faultproxy.Proxy, refuse func()) (sent int64) {
+func (t *tester) requestsOf(p *faultproxy.Proxy, refuse func()) (sent int64) {
 	if p == nil {
 		refuse()
 		return 0
@@ -195,14 +195,14 @@ func (t *T) requestsOf(p *faultproxy.Proxy, refuse func()) (sent int64) {
 }
 
 // within calls f with a ctx that ends after d.
-func (t *T) within(d time.Duration, f func(ctx context.Context) error) error {
+func (t *tester) within(d time.Duration, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(t.ctx, d)
 	defer cancel()
 	return f(ctx)
 }
 
 // until polls cond, and fails the check if it does not become true in time.
-func (t *T) until(what string, bound time.Duration, cond func() bool) {
+func (t *tester) until(what string, bound time.Duration, cond func() bool) {
 	t.note("%s", what)
 	for deadline := time.Now().Add(bound); !cond(); t.pause(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -212,7 +212,7 @@ func (t *T) until(what string, bound time.Duration, cond func() bool) {
 }
 
 // pause sleeps, and fails the check if its time is over.
-func (t *T) pause(d time.Duration) {
+func (t *tester) pause(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -223,14 +223,14 @@ func (t *T) pause(d time.Duration) {
 }
 
 // start runs f on another goroutine.
-func (t *T) start(f func() error) <-chan error {
+func (t *tester) start(f func() error) <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- caught(f) }()
 	return done
 }
 
 // await waits for the result of start.
-func (t *T) await(what string, bound time.Duration, done <-chan error) error {
+func (t *tester) await(what string, bound time.Duration, done <-chan error) error {
 	t.note("%s", what)
 	timer := time.NewTimer(bound)
 	defer timer.Stop()
@@ -243,7 +243,7 @@ func (t *T) await(what string, bound time.Duration, done <-chan error) error {
 }
 
 // all runs n goroutines and returns their errors when all have ended.
-func (t *T) all(n int, f func(i int) error) error {
+func (t *tester) all(n int, f func(i int) error) error {
 	errs := make([]error, n)
 	var running sync.WaitGroup
 	for i := range n {
@@ -270,9 +270,11 @@ func few(errs []error) error {
 }
 
 // open opens a client that is closed after the check.
-func (t *T) open(opts ...lock.SetupOption) *client { return t.openURL(t.runner.server.URL, opts...) }
+func (t *tester) open(opts ...lock.SetupOption) *client {
+	return t.openURL(t.runner.server.URL, opts...)
+}
 
-func (t *T) openURL(url string, opts ...lock.SetupOption) *client {
+func (t *tester) openURL(url string, opts ...lock.SetupOption) *client {
 	t.note("Open")
 	ctx, cancel := context.WithTimeout(t.ctx, 10*time.Second)
 	defer cancel()
@@ -290,7 +292,7 @@ func (t *T) openURL(url string, opts ...lock.SetupOption) *client {
 }
 
 // proxy starts a proxy before the server.
-func (t *T) proxy() *faultproxy.Proxy {
+func (t *tester) proxy() *faultproxy.Proxy {
 	server, err := t.runner.serverAddr()
 	t.must(err)
 	p, err := faultproxy.New(server)
@@ -300,14 +302,14 @@ func (t *T) proxy() *faultproxy.Proxy {
 }
 
 // openVia opens a client whose connections go through the proxy.
-func (t *T) openVia(p *faultproxy.Proxy) *client {
+func (t *tester) openVia(p *faultproxy.Proxy) *client {
 	url, err := t.runner.viaURL(t.runner.server.URL, p.Addr())
 	t.must(err)
 	return t.openURL(url)
 }
 
 // openMaybeVia opens a client, through a proxy if there is a network.
-func (t *T) openMaybeVia() (*client, *faultproxy.Proxy) {
+func (t *tester) openMaybeVia() (*client, *faultproxy.Proxy) {
 	if !t.has(needNetwork) {
 		return t.open(), nil
 	}
@@ -353,7 +355,7 @@ func onlyHost(url string) (string, error) {
 
 // residue fails the check if the lock has left something at the store that does not
 // disappear in time.
-func (t *T) residue(name string, bound time.Duration) {
+func (t *tester) residue(name string, bound time.Duration) {
 	if !t.has(needResidue) {
 		return
 	}
@@ -376,7 +378,7 @@ func (t *T) residue(name string, bound time.Duration) {
 }
 
 // steal deletes the lock's entry at the store.
-func (t *T) steal(name string) {
+func (t *tester) steal(name string) {
 	ctx, cancel := context.WithTimeout(t.ctx, 5*time.Second)
 	defer cancel()
 	if err := t.runner.server.Steal(ctx, name); err != nil {

@@ -42,14 +42,6 @@ func (i Instant) Reached(now Instant) bool { return now.Sub(i) >= 0 }
 // Mono returns the moment on the clock that Go's timers follow.
 func (i Instant) Mono() time.Duration { return i.mono }
 
-// Align returns the last moment up to i that is a multiple of d.
-func (i Instant) Align(d time.Duration) Instant {
-	if d <= 0 {
-		return i
-	}
-	return i.Add(-((i.mono%d + d) % d))
-}
-
 // Earlier returns the moment whose parts are the earlier of i's and j's.
 func (i Instant) Earlier(j Instant) Instant {
 	return Instant{min(i.mono, j.mono), min(i.boot, j.boot)}

@@ -1,5 +1,6 @@
 // Package evaluate runs the same benchmark on several lock stores, and reports the results
-// beside each store's guarantees. The command interlock bench does the same for URLs.
+// beside each store's guarantees. The command interlock bench does the same for URLs. In a test,
+// storetest.Compare starts the servers for you, and also measures a crash and a failover.
 //
 // Open two Lockers on each store. The second one, the peer, stands for another process:
 //
@@ -53,6 +54,12 @@ type Options struct {
 	For     time.Duration // how long each measurement takes in a round; 60 ms if 0
 	Callers int           // goroutines in the concurrent measurements; 16 if 0
 
+	// Work, if not nil, is your own work under a lock, as for [lock.Do]. Each round then also measures
+	// its throughput, with a fencing token if the store has them. Each caller runs it at least once in
+	// each such measurement, and an error fails the store. Every store counts its own tokens, so no two
+	// stores get the same h.Name: use that as the resource of your fence.
+	Work func(ctx context.Context, h *lock.Handle) error
+
 	// TTL is the locks' time to live. If 0, it is 2 s, or the nearest that a Locker allows.
 	TTL time.Duration
 
@@ -95,8 +102,7 @@ type Result struct {
 	Failed error // the last error; what could not be measured is 0
 
 	// P50, P99, Many, OneName and HandOff with [lock.WithToken], which the other measurements
-	// do not pass. They are 0 if the Locker has no fencing tokens. With fencing=counter, Redis and
-	// Redlock issue a token for every lock, so there the other measurements include its cost too.
+	// do not pass. They are 0 if the Locker has no fencing tokens.
 	TokenP50, TokenP99 time.Duration
 	TokenMany          float64
 	TokenOneName       float64
@@ -108,10 +114,26 @@ type Result struct {
 	ConfiguredTTL        time.Duration
 	EndsWithConnection   bool // a broken connection frees the lock, although its holder lives
 	RecoveryGrowsWithTTL bool // a crashed holder's lock stays until it expires
+
+	// TokensAlwaysOn says that the figures without tokens include their cost too. That is so on Redis
+	// and Redlock with fencing=counter, except in storetest.Compare and interlock bench.
+	TokensAlwaysOn bool
+
+	// Many and OneName with Options.Work under each lock; 0 without it.
+	WorkMany, WorkOneName float64
+
+	Failover *Failover // nil unless the Result is from storetest.Compare
+}
+
+// Failover is what happened when a store's leader was killed while a lock was held.
+type Failover = struct {
+	LockKept   bool          // the holder still had its lock afterwards
+	TwoHolders bool          // a waiter got the lock before its TTL was over
+	Outage     time.Duration // the longest time without a grant of a free lock, to within 50 ms
 }
 
 // Report is the result of [Compare].
-type Report struct {
+type Report struct { //nolint:recvcheck // a copy must marshal too
 	Options Options  // with the defaults filled in
 	Results []Result // sorted by name
 

@@ -2,21 +2,24 @@ package evaluate
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"math"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
-func locker(t *testing.T, s *memory.Store, opts ...lock.SetupOption) lock.Locker {
+func locker(t *testing.T, s *memstore.Store, opts ...lock.SetupOption) lock.Locker {
 	t.Helper()
-	l, err := memory.New(t.Context(), s, opts...)
+	l, err := lock.New(s, opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +36,7 @@ func needFineClock(t *testing.T) {
 
 func TestCompare(t *testing.T) {
 	needFineClock(t)
-	one, two := memory.NewStore(), memory.NewStore()
+	one, two := memstore.New(), memstore.New()
 	lockers := map[string]lock.Locker{"b": locker(t, two), "a": locker(t, one)}
 	var told []string
 	o := Options{
@@ -41,7 +44,7 @@ func TestCompare(t *testing.T) {
 		Peers:    map[string]lock.Locker{"a": locker(t, one)},
 		Progress: func(what string) { told = append(told, what) },
 		Kill: func(ctx context.Context, name, lockName string, ttl time.Duration) (func() error, error) {
-			store := map[string]*memory.Store{"a": one, "b": two}[name]
+			store := map[string]*memstore.Store{"a": one, "b": two}[name]
 			h, err := locker(t, store).Acquire(ctx, lockName, lock.TTL(ttl))
 			if err != nil {
 				return nil, err
@@ -95,11 +98,11 @@ func TestCompare(t *testing.T) {
 // A Locker that fails is told of, and does not stop the others.
 func TestOneFails(t *testing.T) {
 	needFineClock(t)
-	closed := locker(t, memory.NewStore())
+	closed := locker(t, memstore.New())
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r, err := Compare(t.Context(), map[string]lock.Locker{"bad": closed, "good": locker(t, memory.NewStore())}, Options{Rounds: 1, For: 5 * time.Millisecond})
+	r, err := Compare(t.Context(), map[string]lock.Locker{"bad": closed, "good": locker(t, memstore.New())}, Options{Rounds: 1, For: 5 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +115,7 @@ func TestOneFails(t *testing.T) {
 }
 
 func TestMistakes(t *testing.T) {
-	l := map[string]lock.Locker{"a": locker(t, memory.NewStore())}
+	l := map[string]lock.Locker{"a": locker(t, memstore.New())}
 	for what, err := range map[string]error{
 		"no Locker":    compare(t, nil, Options{}),
 		"a nil Locker": compare(t, map[string]lock.Locker{"a": nil}, Options{}),
@@ -141,7 +144,7 @@ func compare(t *testing.T, l map[string]lock.Locker, o Options) error {
 
 // slowStore takes 1 ms for a request, and 4 ms more for a token.
 type slowStore struct {
-	*memory.Store
+	*memstore.Store
 	fencing lock.Fencing
 }
 
@@ -161,7 +164,7 @@ func (s slowStore) Traits() driver.Traits {
 
 func slowLocker(t *testing.T, fencing lock.Fencing) lock.Locker {
 	t.Helper()
-	l, err := lock.New(slowStore{memory.NewStore(), fencing})
+	l, err := lock.New(slowStore{memstore.New(), fencing})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +202,7 @@ func TestTwoHoldersAreReported(t *testing.T) {
 
 func TestReport_NamesLockersWithoutPeer(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		open := func(s *memory.Store) lock.Locker {
+		open := func(s *memstore.Store) lock.Locker {
 			l, err := lock.New(slowStore{s, lock.FencingNone})
 			if err != nil {
 				t.Fatal(err)
@@ -211,7 +214,7 @@ func TestReport_NamesLockersWithoutPeer(t *testing.T) {
 			lock.Locker
 			_ []int
 		}
-		one, two := memory.NewStore(), memory.NewStore()
+		one, two := memstore.New(), memstore.New()
 		lockers := map[string]lock.Locker{"a": open(one), "b": uncomparable{Locker: open(two)}}
 		a, b := open(one), uncomparable{Locker: open(two)}
 		for _, c := range []struct {
@@ -238,4 +241,47 @@ func TestReport_NamesLockersWithoutPeer(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestCompare_Work_HasOwnNamesOnEachStoreAndFailsOnlyItsStore(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		errWork := errors.New("work failed")
+		var owners sync.Map // by the lock's name
+		lockers := map[string]lock.Locker{}
+		for name, base := range map[string]lock.Token{"a": 0, "b": 1 << 40} {
+			lockers[name] = distantLocker{locker(t, memstore.New(), lock.TokenBase(base))}
+		}
+		work := func(_ context.Context, h *lock.Handle) error {
+			token, _ := h.Token()
+			isB := token > 1<<40
+			if was, _ := owners.LoadOrStore(h.Name(), isB); was != isB {
+				t.Errorf("both stores have the name %s", h.Name())
+			}
+			if time.Sleep(100 * time.Millisecond); isB {
+				return errWork
+			}
+			return nil
+		}
+		r, err := Compare(t.Context(), lockers, Options{Rounds: 1, Callers: 4, Work: work})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a := r.Results[0]; a.Failed != nil || math.Abs(a.WorkMany-40) > 1 || math.Abs(a.WorkOneName-10) > 1 {
+			t.Errorf("100 ms of work by 4 callers: %v and %v a second, error %v", a.WorkMany, a.WorkOneName, a.Failed)
+		}
+		if b := r.Results[1]; !errors.Is(b.Failed, errWork) || b.P50 == 0 {
+			t.Errorf("the store whose work fails has p50 %v, and the error %v", b.P50, b.Failed)
+		}
+		if text, err := json.Marshal(r.Results); err != nil || !strings.Contains(string(text), "work failed") {
+			t.Errorf("as JSON: %s, %v", text, err)
+		}
+	})
+}
+
+// distantLocker lets virtual time pass.
+type distantLocker struct{ lock.Locker }
+
+func (l distantLocker) Acquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
+	time.Sleep(time.Millisecond)
+	return l.Locker.Acquire(ctx, name, opts...)
 }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/migrate"
 )
 
@@ -42,8 +42,8 @@ func TestReport_DescribesEachLocker(t *testing.T) {
 			t.Cleanup(func() { _ = l.Close() })
 			return l
 		}
-		expiring := keep(lock.New(slowStore{memory.NewStore(), lock.FencingConsensus}, lock.TTL(45*time.Second)))
-		tied := keep(lock.New(tiedStore{slowStore{memory.NewStore(), lock.FencingDurable}}))
+		expiring := keep(lock.New(slowStore{memstore.New(), lock.FencingConsensus}, lock.TTL(45*time.Second)))
+		tied := keep(lock.New(tiedStore{slowStore{memstore.New(), lock.FencingDurable}}))
 		lockers := map[string]lock.Locker{
 			"expiring": expiring,
 			"moving":   keep(migrate.Both(tied, expiring)),
@@ -86,6 +86,7 @@ func TestReport_Cells_AreTrueWithoutNotes(t *testing.T) {
 		result("zookeeper", lock.FencingConsensus, lock.FaultRestart|cluster, 100),
 	}}
 	r.Results[0].TokenOneName = 0
+	r.Results[1].TokensAlwaysOn = true
 	if text := r.String(); !strings.Contains(text, "DECLARED GUARANTEES") || !strings.Contains(text, "DECLARED FEATURES") {
 		t.Errorf("what the stores declare is not marked:\n%s", text)
 	}
@@ -100,7 +101,7 @@ func TestReport_Cells_AreTrueWithoutNotes(t *testing.T) {
 
 func TestCompare_LockerAsksForTokens_PlainRowDoesNot(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l, err := lock.New(slowStore{memory.NewStore(), lock.FencingDurable}, lock.WithToken())
+		l, err := lock.New(slowStore{memstore.New(), lock.FencingDurable}, lock.WithToken())
 		expect.OK(t, err)
 		defer l.Close()
 		r, err := Compare(t.Context(), map[string]lock.Locker{"a": l}, Options{Rounds: 1, Callers: 2})

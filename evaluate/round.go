@@ -47,8 +47,9 @@ func (r *row) duration(column string) time.Duration {
 
 // newRows returns the rows of all Lockers, sorted by Locker.
 func newRows(lockers map[string]lock.Locker, o *Options) (rows []*row) {
-	for _, name := range slices.Sorted(maps.Keys(lockers)) {
+	for i, name := range slices.Sorted(maps.Keys(lockers)) {
 		b := newBenchmark(name, lockers[name], o)
+		b.number = i
 		rows = append(rows, b.plain)
 		if b.result.Guarantees.Fencing != lock.FencingNone {
 			rows = append(rows, b.token)
@@ -129,6 +130,15 @@ func runRound(ctx context.Context, rows []*row, o *Options) {
 	}
 	for _, r := range rows {
 		r.run(ctx, r.handOff)
+	}
+	if o.Work == nil {
+		return
+	}
+	for _, b := range all {
+		b.run(ctx, func(ctx context.Context) error { return b.work(ctx, columnWorkMany, o.Callers) })
+	}
+	for _, b := range all {
+		b.run(ctx, func(ctx context.Context) error { return b.work(ctx, columnWorkOneName, 1) })
 	}
 }
 

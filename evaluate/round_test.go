@@ -14,9 +14,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 // delay returns how long the next Acquire of a name takes.
@@ -45,7 +45,7 @@ func compareDelays(t *testing.T, o Options, delays ...delay) *Report {
 	t.Helper()
 	lockers := map[string]lock.Locker{}
 	for i, d := range delays {
-		lockers[string(rune('a'+i))] = delayedLocker{locker(t, memory.NewStore()), d}
+		lockers[string(rune('a'+i))] = delayedLocker{locker(t, memstore.New()), d}
 	}
 	o.Callers = 2
 	r, err := Compare(t.Context(), lockers, o)
@@ -163,7 +163,7 @@ func init() {
 		if !lateStoreIsUp.Load() {
 			return nil, lock.ErrUnavailable
 		}
-		return slowStore{memory.NewStore(), lock.FencingVolatile}, nil
+		return slowStore{memstore.New(), lock.FencingVolatile}, nil
 	}, "late")
 }
 

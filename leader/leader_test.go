@@ -17,15 +17,15 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/child"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 )
 
 // line is one process's way to the store. It can be cut.
 type line struct {
-	*memory.Store
+	*memstore.Store
 	cut atomic.Bool
 	err error // in place of an outage
 }
@@ -62,7 +62,7 @@ func TestHundredTerms(t *testing.T) {
 			working int // those apart whose lock was taken away
 			last    lock.Token
 			current *lock.Handle
-			store   = memory.NewStore()
+			store   = memstore.New()
 			all, ok = context.WithCancel(t.Context())
 			wg      sync.WaitGroup
 			shorter = leader.LockOptions(lock.Grace(time.Second)) // StopWithin counts, not this
@@ -130,7 +130,7 @@ func TestHundredTerms(t *testing.T) {
 // TestHandOver: the next leader starts as soon as the first one's work has ended.
 func TestHandOver(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		store := memory.NewStore()
+		store := memstore.New()
 		ctx, deploy := context.WithCancel(t.Context())
 		var ended time.Time
 		first := make(chan error, 1)
@@ -267,7 +267,7 @@ func TestNoSpinning(t *testing.T) {
 func TestOutageAndRefusal(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		done := errors.New("done")
-		way := &line{Store: memory.NewStore(), err: driver.ErrUnavailable}
+		way := &line{Store: memstore.New(), err: driver.ErrUnavailable}
 		way.cut.Store(true)
 		time.AfterFunc(time.Hour, func() { way.cut.Store(false) })
 		began := time.Now()
@@ -279,7 +279,7 @@ func TestOutageAndRefusal(t *testing.T) {
 			}
 		}
 
-		wrong := &line{Store: memory.NewStore(), err: errors.New("WRONGPASS")}
+		wrong := &line{Store: memstore.New(), err: errors.New("WRONGPASS")}
 		wrong.cut.Store(true)
 		never := func(context.Context, leader.Term) error { t.Error("it leads"); return nil }
 		began = time.Now()
@@ -322,7 +322,7 @@ func TestEnds(t *testing.T) {
 }
 
 // tied is a store whose locks end with a session, so that there is no Grace.
-type tied struct{ *memory.Store }
+type tied struct{ *memstore.Store }
 
 func (s tied) Traits() driver.Traits {
 	t := s.Store.Traits()
@@ -331,7 +331,7 @@ func (s tied) Traits() driver.Traits {
 }
 
 func TestInvalid(t *testing.T) {
-	l := open(t, memory.NewStore())
+	l := open(t, memstore.New())
 	lead := func(context.Context, leader.Term) error { t.Error("it leads"); return errors.New("it leads") }
 	for what, err := range map[string]error{
 		"no Locker":        leader.Run(t.Context(), nil, "job", lead),
@@ -339,7 +339,7 @@ func TestInvalid(t *testing.T) {
 		"no name":          leader.Run(t.Context(), l, "", lead),
 		"a nil Option":     leader.Run(t.Context(), l, "job", lead, nil),
 		"StopWithin(0)":    leader.Run(t.Context(), l, "job", lead, leader.StopWithin(0)),
-		"StopWithin(5)":    leader.Run(t.Context(), open(t, tied{memory.NewStore()}), "job", lead, leader.StopWithin(5)),
+		"StopWithin(5)":    leader.Run(t.Context(), open(t, tied{memstore.New()}), "job", lead, leader.StopWithin(5)),
 		"a TTL of a month": leader.Run(t.Context(), l, "job", lead, leader.LockOptions(lock.TTL(1000*time.Hour))),
 	} {
 		if !errors.Is(err, lock.ErrInvalid) {
@@ -351,7 +351,7 @@ func TestInvalid(t *testing.T) {
 // TestOneLeader: not several, also on a Locker whose locks are shared.
 func TestOneLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l := open(t, memory.NewStore(), lock.Shared())
+		l := open(t, memstore.New(), lock.Shared())
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
 		if e, err := leader.Of(ctx, l, "job"); e != nil || err != nil {

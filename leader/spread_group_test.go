@@ -15,8 +15,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // group is processes that call Spread on one store. It checks exclusion and tokens.
 type group struct {
 	t     *testing.T
-	store *memory.Store
+	store *memstore.Store
 	opts  []leader.Option
 	// work replaces the wait for ctx, and open the opening of a Locker.
 	work func(ctx context.Context, m *member, name string) error
@@ -45,7 +45,7 @@ type group struct {
 
 // member is one process, and its connection to the store.
 type member struct {
-	*memory.Store
+	*memstore.Store
 	cut     atomic.Bool
 	refused atomic.Bool  // its reads
 	claims  atomic.Int64 // with reads
@@ -87,7 +87,7 @@ func shards(n int) []string {
 
 func newGroup(t *testing.T) *group {
 	t.Cleanup(func() { time.Sleep(time.Second) }) // for requests that are under way when Close gives up
-	g := &group{t: t, store: memory.NewStore(), leaders: map[string]*member{}, tokens: map[string]lock.Token{}, starts: map[string]int{}}
+	g := &group{t: t, store: memstore.New(), leaders: map[string]*member{}, tokens: map[string]lock.Token{}, starts: map[string]int{}}
 	g.work = func(ctx context.Context, _ *member, _ string) error {
 		<-ctx.Done()
 		time.Sleep(50 * time.Millisecond)

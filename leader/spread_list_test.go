@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 )
 
 // send gives a list to one process after another, over the time d.
@@ -103,7 +103,7 @@ func TestNamesFrom_NameReturnsWhileItStops_RunsAgain(t *testing.T) {
 }
 
 func TestNamesFrom_InRun_IsRefused(t *testing.T) {
-	err := leader.Run(expect.Context(t), open(t, memory.NewStore()), "n",
+	err := leader.Run(expect.Context(t), open(t, memstore.New()), "n",
 		func(context.Context, leader.Term) error { return errors.New("called") }, leader.NamesFrom(make(chan []string)))
 	if !errors.Is(err, lock.ErrInvalid) {
 		t.Errorf("got %v, want ErrInvalid", err)

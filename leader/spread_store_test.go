@@ -13,10 +13,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/migrate"
 )
 
@@ -90,7 +90,7 @@ func heldNames(t *testing.T, l lock.Locker) []string {
 }
 
 // unlabelled is a store that shows no owners and has no read locks, like MySQL.
-type unlabelled struct{ *memory.Store }
+type unlabelled struct{ *memstore.Store }
 
 func (s unlabelled) Traits() driver.Traits {
 	traits := s.Store.Traits()
@@ -108,7 +108,7 @@ func (s unlabelled) Inspect(ctx context.Context, name string) ([]driver.Entry, e
 
 func TestSpread_OnTwoStores_CountsEachProcessOnce(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g, second := newGroup(t), unlabelled{memory.NewStore()}
+		g, second := newGroup(t), unlabelled{memstore.New()}
 		g.open = func(m *member) lock.Locker {
 			l, err := migrate.Both(open(t, m), open(t, second))
 			expect.OK(t, err)

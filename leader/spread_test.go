@@ -13,10 +13,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 )
 
 func TestSpread_JoinLeaveAndKill_MoveFewestNames(t *testing.T) {
@@ -168,7 +168,7 @@ func TestSpread_LockerDefaults_DoNotKeepProcessInGroup(t *testing.T) {
 
 func TestSpread_LockerCloses_ReturnsAfterWork(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l := open(t, memory.NewStore())
+		l := open(t, memstore.New())
 		time.AfterFunc(time.Minute, func() { _ = l.Close() })
 		var returned atomic.Int32
 		err := leader.Spread(t.Context(), l, "shards", shards(3), func(ctx context.Context, _ string, _ leader.Term) error {
@@ -184,8 +184,8 @@ func TestSpread_LockerCloses_ReturnsAfterWork(t *testing.T) {
 }
 
 func TestSpread_BadInput_IsRefusedBeforeWork(t *testing.T) {
-	l := open(t, memory.NewStore())
-	blind := open(t, struct{ driver.Store }{memory.NewStore()})
+	l := open(t, memstore.New())
+	blind := open(t, struct{ driver.Store }{memstore.New()})
 	for _, c := range []struct {
 		locker lock.Locker
 		group  string

@@ -14,15 +14,15 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 )
 
 // followed is a follower's connection to the store. Its reads and its watch can fail.
 type followed struct {
-	*memory.Store
+	*memstore.Store
 
 	reports  bool // it has Guarantees.Watch
 	reads    atomic.Int64
@@ -69,7 +69,7 @@ func eachFollower(t *testing.T, test func(*testing.T, *follower)) {
 	for name, delay := range map[string]time.Duration{"watched": 0, "polled": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				f := &follower{t: t, delay: delay, followed: &followed{Store: memory.NewStore(), reports: delay == 0}}
+				f := &follower{t: t, delay: delay, followed: &followed{Store: memstore.New(), reports: delay == 0}}
 				f.locker, f.candidates = open(t, f.followed), open(t, f.Store)
 				test(t, f)
 			})
@@ -223,7 +223,7 @@ func TestWatch_LockerClosed(t *testing.T) {
 }
 
 func TestWatch_BadArguments(t *testing.T) {
-	l := open(t, memory.NewStore())
+	l := open(t, memstore.New())
 	for _, c := range []struct {
 		ctx    context.Context //nolint:containedctx // an argument under test
 		locker lock.Locker

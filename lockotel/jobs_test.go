@@ -12,14 +12,14 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/lockotel"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
 // stalling never answers for the job "stalled".
-type stalling struct{ *memory.Store }
+type stalling struct{ *memstore.Store }
 
 func (s stalling) ReadRecord(ctx context.Context, name string) (int64, error) {
 	if name == "stalled" {
@@ -29,7 +29,7 @@ func (s stalling) ReadRecord(ctx context.Context, name string) (int64, error) {
 	return s.Store.ReadRecord(ctx, name)
 }
 
-type withoutRecords struct{ *memory.Store }
+type withoutRecords struct{ *memstore.Store }
 
 func (s withoutRecords) Traits() driver.Traits {
 	traits := s.Store.Traits()
@@ -49,7 +49,7 @@ func lockerOn(t *testing.T, store driver.Store) lock.Locker {
 
 func TestObserveJobs_RunElsewhere(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		store, reader := memory.NewStore(), sdkmetric.NewManualReader()
+		store, reader := memstore.New(), sdkmetric.NewManualReader()
 		o := lockotel.Options{Meter: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))}
 		registration, err := lockotel.ObserveJobs(o, lockerOn(t, stalling{store}), "stalled", "report", "new")
 		if err != nil {
@@ -87,7 +87,7 @@ func TestObserveJobs_RunElsewhere(t *testing.T) {
 }
 
 func TestObserveJobs_Mistakes(t *testing.T) {
-	l := lockerOn(t, memory.NewStore())
+	l := lockerOn(t, memstore.New())
 	for _, c := range []struct {
 		locker lock.Locker
 		names  []string
@@ -96,7 +96,7 @@ func TestObserveJobs_Mistakes(t *testing.T) {
 		{l, nil, lock.ErrInvalid},
 		{l, []string{"report", ""}, lock.ErrInvalid},
 		{nil, []string{"report"}, lock.ErrInvalid},
-		{lockerOn(t, withoutRecords{memory.NewStore()}), []string{"report"}, lock.ErrUnsupported},
+		{lockerOn(t, withoutRecords{memstore.New()}), []string{"report"}, lock.ErrUnsupported},
 	} {
 		if _, err := lockotel.ObserveJobs(lockotel.Options{}, c.locker, c.names...); !errors.Is(err, c.want) {
 			t.Errorf("%q: got %v, want %v", c.names, err, c.want)

@@ -9,16 +9,16 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
 // hookedRecords is a store that calls a function before each use of a record.
 type hookedRecords struct {
-	*memory.Store
+	*memstore.Store
 	reads atomic.Int32
 	read  func(n int32) error // the second read is the one under the lock
 	raise func()
@@ -42,7 +42,7 @@ func (s *hookedRecords) RaiseRecord(ctx context.Context, name string, millis int
 
 func withHooks(t *testing.T) (lock.Locker, *hookedRecords) {
 	t.Helper()
-	s := &hookedRecords{Store: memory.NewStore()}
+	s := &hookedRecords{Store: memstore.New()}
 	l, err := lock.New(s)
 	expect.OK(t, err)
 	t.Cleanup(func() { l.Close() })
@@ -106,7 +106,7 @@ func TestDo_LaterPeriodHasSucceeded_JobDoesNotRun(t *testing.T) {
 }
 
 // tokensOnRequest is a store that gives a token only to a claim that asks for one.
-type tokensOnRequest struct{ *memory.Store }
+type tokensOnRequest struct{ *memstore.Store }
 
 func (s tokensOnRequest) Do(ctx context.Context, claims []*driver.Claim) {
 	s.Store.Do(ctx, claims)
@@ -119,7 +119,7 @@ func (s tokensOnRequest) Do(ctx context.Context, claims []*driver.Claim) {
 
 func TestDo_TokensOnRequest_JobGetsOne(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l, err := lock.New(tokensOnRequest{memory.NewStore()})
+		l, err := lock.New(tokensOnRequest{memstore.New()})
 		expect.OK(t, err)
 		defer l.Close()
 		wantErr(t, once.Do(t.Context(), l, "job", monday, func(_ context.Context, r once.Run) error {
@@ -131,7 +131,7 @@ func TestDo_TokensOnRequest_JobGetsOne(t *testing.T) {
 
 // watchedName is a store that notes a request for one name.
 type watchedName struct {
-	*memory.Store
+	*memstore.Store
 	name  string
 	asked atomic.Bool
 }
@@ -147,7 +147,7 @@ func (s *watchedName) Do(ctx context.Context, claims []*driver.Claim) {
 // The holder of x may be another job that is about to try y.
 func TestLock_EarlierLockIsHeld_LaterOneIsNotTaken(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := &watchedName{Store: memory.NewStore(), name: "y"}
+		s := &watchedName{Store: memstore.New(), name: "y"}
 		l, err := lock.New(s)
 		expect.OK(t, err)
 		defer l.Close()

@@ -14,10 +14,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -56,7 +56,7 @@ func (j *journal) wantCount(t *testing.T, part string, want int) {
 }
 
 // startLoop runs Loop until the test ends, and then wants nil.
-func startLoop(t *testing.T, l lock.Locker, schedule lock.Option, fn func(context.Context, once.Run) error, opts ...lock.Option) {
+func startLoop(t *testing.T, l lock.Locker, schedule once.ScheduleOption, fn func(context.Context, once.Run) error, opts ...lock.Option) {
 	var loop sync.WaitGroup
 	loop.Go(func() { wantErr(t, once.Loop(t.Context(), l, "job", schedule, fn, opts...), nil) })
 	t.Cleanup(loop.Wait)
@@ -243,7 +243,7 @@ func TestLoop_CtxOrClose_EndsItAtOnce(t *testing.T) {
 
 // refusing is a store whose login has lost a right.
 type refusing struct {
-	*memory.Store
+	*memstore.Store
 	right string
 }
 
@@ -267,15 +267,14 @@ func TestLoop_ErrorThatCannotPass_IsReturned(t *testing.T) {
 		ctx, l := expect.Context(t), locktest.New(t)
 		var none context.Context
 		interval := once.Schedule(func(after time.Time) time.Time { return after.Add(time.Hour) })
-		wantErr(t, once.Loop(ctx, on(refusing{memory.NewStore(), "read"}), "job", hourly, succeed), lock.ErrRefused)
-		wantErr(t, once.Loop(ctx, on(refusing{memory.NewStore(), "write"}), "job", hourly, succeed), lock.ErrRefused)
-		wantErr(t, once.Loop(ctx, on(struct{ driver.Store }{memory.NewStore()}), "job", hourly, succeed), lock.ErrUnsupported)
+		wantErr(t, once.Loop(ctx, on(refusing{memstore.New(), "read"}), "job", hourly, succeed), lock.ErrRefused)
+		wantErr(t, once.Loop(ctx, on(refusing{memstore.New(), "write"}), "job", hourly, succeed), lock.ErrRefused)
+		wantErr(t, once.Loop(ctx, on(struct{ driver.Store }{memstore.New()}), "job", hourly, succeed), lock.ErrUnsupported)
 		for _, err := range []error{
 			once.Loop(none, l, "job", hourly, succeed),
 			once.Loop(ctx, nil, "job", hourly, succeed),
 			once.Loop(ctx, l, "", hourly, succeed),
 			once.Loop(ctx, l, "job", nil, succeed),
-			once.Loop(ctx, l, "job", lock.TTL(time.Hour), succeed),
 			once.Loop(ctx, l, "job", once.Every(60), succeed),
 			once.Loop(ctx, l, "job", interval, succeed),
 			once.Loop(ctx, l, "job", hourly, nil),

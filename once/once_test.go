@@ -9,10 +9,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/migrate"
 	"github.com/interlock-go/lock/once"
 )
@@ -148,7 +148,7 @@ func TestDo_LossDuringTheReadIsNoOutage(t *testing.T) {
 // withoutRecords returns a Locker whose store is no driver.Recorder.
 func withoutRecords(t *testing.T) lock.Locker {
 	t.Helper()
-	l, err := lock.New(struct{ driver.Store }{memory.NewStore()})
+	l, err := lock.New(struct{ driver.Store }{memstore.New()})
 	if err != nil {
 		t.Fatal(err)
 	}

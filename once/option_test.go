@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -44,7 +44,7 @@ func TestOptions_Invalid_AreRefusedEvenIfThePeriodIsDone(t *testing.T) {
 func TestOptions_OutsideThisPackage_AreRefused(t *testing.T) {
 	_, err := locktest.New(t).TryAcquire(t.Context(), "job", once.Lock("db"))
 	wantErr(t, err, lock.ErrInvalid)
-	_, err = lock.New(memory.NewStore(), once.StartWithin(time.Hour))
+	_, err = lock.New(memstore.New(), once.StartWithin(time.Hour))
 	wantErr(t, err, lock.ErrInvalid)
 }
 
@@ -105,7 +105,7 @@ func TestDo_LockerHasNoLogger_WarnsThroughTheDefault(t *testing.T) {
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&standard) // where slog.Default writes
 	for _, opts := range [][]lock.SetupOption{nil, {lock.Logger(slog.New(slog.NewTextHandler(&own, nil)))}} {
-		l, err := lock.New(memory.NewStore(), opts...)
+		l, err := lock.New(memstore.New(), opts...)
 		expect.OK(t, err)
 		wantErr(t, once.TryDo(t.Context(), l, "job", thisHour().Add(time.Hour*48), succeed), nil)
 		expect.OK(t, l.Close())

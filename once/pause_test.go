@@ -11,10 +11,10 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/feature/private"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -207,7 +207,7 @@ func TestLoop_OwnClockIsBehind_RecordsTheEndOfThePause(t *testing.T) {
 }
 
 // exactRights is a store whose login may use only the record "job".
-type exactRights struct{ *memory.Store }
+type exactRights struct{ *memstore.Store }
 
 func (s exactRights) RaiseRecord(ctx context.Context, name string, millis int64) error {
 	if name != "job" {
@@ -226,7 +226,7 @@ func (s exactRights) RemoveRecord(ctx context.Context, name string) error {
 func TestLoop_NoRightToCountAttempts_WarnsAndPausesByItself(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var log journal
-		l, err := lock.New(exactRights{memory.NewStore()}, log.logger())
+		l, err := lock.New(exactRights{memstore.New()}, log.logger())
 		expect.OK(t, err)
 		t.Cleanup(func() { l.Close() })
 		today, attempts := time.Now().UTC(), 0

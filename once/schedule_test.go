@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/locktest"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -119,7 +119,7 @@ type editResult struct {
 // playEdit lets the job succeed on the schedule from, and edits it after wait. The job then starts
 // at once, as with hourly retries, and at the beginning of three periods.
 func (r *editResult) playEdit(t *testing.T, from, to timetable, wait time.Duration) {
-	l, err := lock.New(memory.NewStore(), lock.Logger(slog.New(slog.DiscardHandler)))
+	l, err := lock.New(memstore.New(), lock.Logger(slog.New(slog.DiscardHandler)))
 	expect.OK(t, err)
 	defer l.Close()
 	time.Sleep(time.Until(from.next(time.Now())))

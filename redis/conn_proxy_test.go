@@ -43,7 +43,7 @@ func startProxy(t *testing.T, network, addr string, handle handler) string {
 // These turn off the checks that need INFO, which the mock proxy does not forward.
 const noChecks = "eviction=allow&replicas=0"
 
-var uncheckedOptions = Options{AllowEviction: true, Replicas: -1}
+var uncheckedOptions = Options{AllowEviction: true, Replicas: NoReplicaChecks}
 
 func proxyURL(t *testing.T, handle handler) string {
 	return "redis://" + startProxy(t, "tcp", "127.0.0.1:0", handle) + "?" + noChecks

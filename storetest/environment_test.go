@@ -96,7 +96,7 @@ func TestStart_URLWithPrefix_StaysBelowIt(t *testing.T) {
 					given := storetest.Start(t, kind)
 					u, err := driver.ParseURL(given.URL)
 					expect.OK(t, err)
-					if got := u.Str("prefix", ""); !strings.HasPrefix(got, want+"test-") {
+					if got := u.Str("prefix", ""); !strings.HasPrefix(got, want+"storetest-") {
 						t.Errorf("%s: the prefix is %q, want one below %q", spelling, got, want)
 					}
 					_, err = given.Locker(t).TryAcquire(expect.Context(t), "job", lock.WithToken())

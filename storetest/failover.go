@@ -22,7 +22,7 @@ func RunReplicated(t *testing.T, test func(t *testing.T, s *Store), kinds ...Kin
 //	Redis             a master, two replicas, and three Sentinels that promote one after 5 s
 //	Redlock           three independent servers, the first of which counts as the leader
 //	etcd, ZooKeeper   three members
-//	Postgres          a primary, and an asynchronous standby that is promoted after 5 s
+//	Postgres, table   a primary, and an asynchronous standby that is promoted after 5 s
 //
 // It always starts its own servers, and ignores INTERLOCK_REDIS_URL and the like. Keep the test's
 // own data in a Store from [Start], because a failover can lose it.
@@ -38,17 +38,21 @@ func StartReplicated(t testing.TB, kind Kind) *Store {
 // Failover calls t.Fatal unless s is from [StartReplicated], and has not failed over yet.
 func (s *Store) Failover(t testing.TB) {
 	t.Helper()
-	s.changeCluster(t, "Failover", func(ctx context.Context, c *cluster) error {
-		leader, err := c.findLeader(ctx)
-		if err != nil {
-			return err
-		}
-		c.failedOver = true
-		if err := errors.Join(leader.Kill(), c.resumeFollowers()); err != nil {
-			return err
-		}
-		return c.elect(ctx)
-	})
+	if err := s.changeCluster(t.Context(), failOver); err != nil {
+		t.Fatalf("storetest: Failover of %s: %v", s.Kind, err)
+	}
+}
+
+func failOver(ctx context.Context, c *cluster) error {
+	leader, err := c.findLeader(ctx)
+	if err != nil {
+		return err
+	}
+	c.failedOver = true
+	if err := errors.Join(leader.Kill(), c.resumeFollowers()); err != nil {
+		return err
+	}
+	return c.elect(ctx)
 }
 
 // StopReplication keeps the leader's writes from all other servers, until [Store.Failover] or the
@@ -58,7 +62,7 @@ func (s *Store) Failover(t testing.TB) {
 // It calls t.Fatal as Failover does, and on a Redis older than 6.2.
 func (s *Store) StopReplication(t testing.TB) {
 	t.Helper()
-	s.changeCluster(t, "StopReplication", func(ctx context.Context, c *cluster) error {
+	err := s.changeCluster(t.Context(), func(ctx context.Context, c *cluster) error {
 		if c.resume != nil {
 			return nil
 		}
@@ -77,24 +81,24 @@ func (s *Store) StopReplication(t testing.TB) {
 		c.resume, err = c.isolate(ctx, leader)
 		return err
 	})
+	if err != nil {
+		t.Fatalf("storetest: StopReplication of %s: %v", s.Kind, err)
+	}
 }
 
-func (s *Store) changeCluster(t testing.TB, method string, change func(context.Context, *cluster) error) {
-	t.Helper()
+func (s *Store) changeCluster(ctx context.Context, change func(context.Context, *cluster) error) error {
 	if s.deployment == nil || s.deployment.cluster == nil {
-		t.Fatalf("storetest: %s needs a Store from StartReplicated or RunReplicated", method)
+		return errors.New("it needs a Store from StartReplicated or RunReplicated")
 	}
 	c := s.deployment.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failedOver {
-		t.Fatalf("storetest: %s: this %s has lost its leader already: start another Store", method, s.Kind)
+		return errors.New("it has lost its leader already: start another Store")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), failoverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
-	if err := change(ctx, c); err != nil {
-		t.Fatalf("storetest: %s of %s: %v", method, s.Kind, err)
-	}
+	return change(ctx, c)
 }
 
 type member interface {

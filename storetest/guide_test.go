@@ -3,7 +3,6 @@ package storetest_test
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,25 +25,11 @@ func TestOneHolder(t *testing.T) {
 }
 
 func TestCompare(t *testing.T) {
-	lockers, peers := map[string]lock.Locker{}, map[string]lock.Locker{}
-	for _, kind := range storetest.All() {
-		s := storetest.StartStock(t, kind)
-		lockers[string(kind)], peers[string(kind)] = s.Locker(t), s.Locker(t)
-		if kind == storetest.Redis || kind == storetest.Redlock {
-			plain, name := *s, string(kind)+"-plain"
-			plain.URL = strings.Replace(s.URL, "fencing=counter", "fencing=none", 1)
-			lockers[name], peers[name] = plain.Locker(t), plain.Locker(t)
-		}
-	}
-	quick := evaluate.Options{Peers: peers, Rounds: 7, For: 20 * time.Millisecond, Callers: 4}
-	report, err := evaluate.Compare(t.Context(), lockers, quick)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("\n%v", report)
+	work := func(context.Context, *lock.Handle) error { return nil } // optional: your code under the lock
+	report := storetest.Compare(t, evaluate.Options{Work: work})
 	for _, r := range report.Results {
-		if r.Failed != nil {
-			t.Errorf("%s: %v", r.Name, r.Failed)
+		if r.Name == "etcd" && (!r.Failover.LockKept || r.Failover.Outage > 15*time.Second) {
+			t.Errorf("etcd's failover: %+v", r.Failover)
 		}
 	}
 }

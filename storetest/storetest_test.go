@@ -133,7 +133,7 @@ func TestGuideShowsTestedCode(t *testing.T) {
 		return string(text)
 	}
 	guide := read("../docs/testing.md")
-	tests := regexp.MustCompile(`(?ms)^func Test.*?^}`).FindAllString(read("guide_test.go")+read("../examples/faults/guide_test.go"), -1)
+	tests := regexp.MustCompile(`(?ms)^func Test.*?^}`).FindAllString(read("guide_test.go"), -1)
 	if len(tests) == 0 {
 		t.Fatal("guide_test.go has no tests")
 	}

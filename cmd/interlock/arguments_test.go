@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/internal/feature/period"
+	"github.com/interlock-go/lock/internal/harness/bench"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -113,7 +114,7 @@ func TestPasswordIsFoundInEveryURLForm(t *testing.T) {
 		"mongodb://app:XZQ@h1,h2/db", "mongodb+srv://app:XZQ@h/db", "mongodb://h/db?tls=true&tlsCertificateKeyFilePassword=XZQ",
 		"mongodb://h/db?authMechanismProperties=AWS_SESSION_TOKEN:XZQ", "mongodb://h/db?ssl_pem_passphrase=XZQ", "s3://bucket?sseCustomerKey=XZQ",
 	} {
-		if shown := redact.Name(url) + redact.URLsIn(url).Hide(url) + serverOf(url); strings.Contains(shown, "XZQ") || !redact.HasPassword(url) {
+		if shown := redact.Name(url) + redact.URLsIn(url).Hide(url) + bench.ServerOf(url); strings.Contains(shown, "XZQ") || !redact.HasPassword(url) {
 			t.Errorf("%q is shown as %q, or passed to COMMAND", url, shown)
 		}
 	}

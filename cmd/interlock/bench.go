@@ -1,27 +1,21 @@
 package main
 
 import (
-	"cmp"
-	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/cmd/interlock/internal/benchreport"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
-	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/evaluate"
-	"github.com/interlock-go/lock/internal/harness/torture"
+	"github.com/interlock-go/lock/internal/feature/private"
+	"github.com/interlock-go/lock/internal/harness/bench"
 )
 
 const benchLong = `Bench runs the same workload on several stores in turn, and prints the results beside
@@ -64,7 +58,7 @@ func newBench(code *int) *cobra.Command {
 		Example: "  interlock bench --url redis://localhost:6379 --url etcd://localhost:2379 --html report.html",
 		Args:    onlyURLs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var targets []benchTarget
+			var targets []bench.Target
 			var err error
 			if usesConfig(cmd) {
 				targets, *code, err = entryTargets(cmd, args)
@@ -75,7 +69,7 @@ func newBench(code *int) *cobra.Command {
 				return err
 			}
 			err = compare(cmd.OutOrStdout(), targets, w, page, asJSON)
-			if isMisuse(err) {
+			if private.IsMisuse(err) {
 				return misuse{cmd, err}
 			}
 			if err != nil {
@@ -99,7 +93,7 @@ func newBench(code *int) *cobra.Command {
 	return cmd
 }
 
-func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html string, asJSON bool) error {
+func compare(out io.Writer, targets []bench.Target, w evaluate.Options, html string, asJSON bool) error {
 	ctx, stop := interruptible()
 	defer stop()
 	page, err := openPage(html)
@@ -111,83 +105,20 @@ func compare(out io.Writer, targets []benchTarget, w evaluate.Options, html stri
 	if format.IsTerminal(os.Stderr) {
 		w.Progress = report.Progress
 	}
-	r, entries, err := measure(ctx, targets, w)
+	r, err := bench.Measure(ctx, targets, w, openStore)
 	w.Progress("")
 	if err != nil {
 		return err
 	}
-	shown := benchreport.New(r, entries...)
 	if asJSON {
-		err = shown.WriteJSON(out)
+		err = r.WriteJSON(out)
 	} else {
-		err = shown.WriteText(out)
+		err = r.WriteText(out)
 	}
 	if page != nil {
-		err = errors.Join(err, page.Truncate(0), shown.WritePage(page))
+		err = errors.Join(err, page.Truncate(0), r.WritePage(page))
 	}
-	for _, x := range r.Results {
-		if x.Failed != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", x.Name, x.Failed))
-		}
-	}
-	return err
-}
-
-// measure opens a Locker and its peer on each store, and returns the results in the order of targets.
-func measure(ctx context.Context, targets []benchTarget, o evaluate.Options) (*evaluate.Report, []benchreport.Entry, error) {
-	all, closeAll, err := openTargets(ctx, targets)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer closeAll()
-	var names []string
-	var entries []benchreport.Entry
-	var failed []evaluate.Result
-	lockers, urlOf := map[string]lock.Locker{}, map[string]string{}
-	o.Peers, o.Servers = map[string]lock.Locker{}, map[string]string{}
-	for _, s := range all {
-		name := s.nameBeside(names)
-		names = append(names, name)
-		if s.sameAs != nil {
-			entries = append(entries, benchreport.Entry{Name: name, SameURLAs: names[slices.Index(all, s.sameAs)]})
-			continue
-		}
-		entries = append(entries, benchreport.Entry{Name: name})
-		if s.err == nil {
-			lockers[name], o.Peers[name], urlOf[name] = s.locker, s.peer, s.url
-		} else {
-			failed = append(failed, evaluate.Result{Name: name, Guarantees: lock.Guarantees{Backend: s.backend()}, Failed: s.err})
-		}
-		if server := serverOf(s.url); server != "" {
-			o.Servers[name] = server
-		}
-	}
-	o.Prefix = "bench/" + strings.ToLower(rand.Text()[:10]) + "/"
-	o.Kill = func(ctx context.Context, locker, name string, ttl time.Duration) (func() error, error) {
-		if lockers[locker].Guarantees().Backend == "memory" { // no other process sees its locks
-			return nil, errors.ErrUnsupported
-		}
-		return torture.StartHolder(ctx, urlOf[locker], name, ttl)
-	}
-	r, err := evaluate.Compare(ctx, lockers, o)
-	if err != nil {
-		return nil, nil, err
-	}
-	r.Results = append(r.Results, failed...)
-	slices.SortFunc(r.Results, func(a, b evaluate.Result) int { return slices.Index(names, a.Name) - slices.Index(names, b.Name) })
-	return r, entries, nil
-}
-
-// serverOf returns the hosts, the endpoint or the socket in url.
-func serverOf(url string) string {
-	u, err := driver.ParseURL(url)
-	if err != nil {
-		return ""
-	}
-	if u.Scheme == "unix" && u.Path != "" {
-		return "/" + u.Path
-	}
-	return cmp.Or(u.Str("host", ""), u.Str("endpoint", ""), u.Socket(), strings.Join(u.Hosts, ", "))
+	return errors.Join(err, r.Err())
 }
 
 // openPage opens the file of --html, if it is set. It is called before the work, so that

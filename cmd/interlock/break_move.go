@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
+	"github.com/interlock-go/lock/internal/feature/private"
 )
 
 // storeHolders are the holders of a lock on one store of a move.
@@ -52,7 +53,7 @@ func (o *breakOptions) breakBoth(ctx context.Context, cmd *cobra.Command, pair l
 		return code, err
 	}
 	other := each[1]
-	if isMisuse(err) { // this store cannot revoke, but a holder that loses one lock releases both
+	if private.IsMisuse(err) { // this store cannot revoke, but a holder that loses one lock releases both
 		code, err = revoke(ctx, out, other.Locker, name, other.holders)
 		other = each[0]
 	}

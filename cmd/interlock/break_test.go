@@ -15,21 +15,21 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 // breakClient is one process's connection to a memory store.
 type breakClient struct {
-	*memory.Store
+	*memstore.Store
 
 	locker       lock.Locker
 	cutOff       atomic.Bool
 	beforeRevoke func()
 }
 
-func newBreakClient(t *testing.T, s *memory.Store, opts ...lock.SetupOption) *breakClient {
+func newBreakClient(t *testing.T, s *memstore.Store, opts ...lock.SetupOption) *breakClient {
 	t.Helper()
 	c := &breakClient{Store: s, beforeRevoke: func() {}}
 	var err error
@@ -123,7 +123,7 @@ func TestBreak_TicketInUse_FreesAfterTheStepsTTL(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				s, began := memory.NewStore(), time.Now()
+				s, began := memstore.New(), time.Now()
 				d := &stuckDeploy{step: newBreakClient(t, s, lock.TTL(ttl)), operator: newBreakClient(t, s)}
 				var err error
 				d.ticket, err = holdAs(t, d.step.locker, "run 1", lock.Detachable()).Detach(t.Context(), time.Hour)
@@ -145,7 +145,7 @@ func TestBreak_TicketInUse_FreesAfterTheStepsTTL(t *testing.T) {
 
 func TestBreakOwner_HolderChanges_LeavesTheNext(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c := newBreakClient(t, memory.NewStore())
+		c := newBreakClient(t, memstore.New())
 		h := holdAs(t, c.locker, "run 1")
 		c.beforeRevoke = func() {
 			expect.OK(t, h.Release(t.Context()))
@@ -162,7 +162,7 @@ func TestBreakOwner_HolderChanges_LeavesTheNext(t *testing.T) {
 func TestBreakOwner_SeveralHolders_RevokesOnlyItsOwn(t *testing.T) {
 	for _, kind := range []lock.Option{lock.Shared(), lock.Slots(5)} {
 		virtualtime.Test(t, func(t *testing.T) {
-			c, owners := newBreakClient(t, memory.NewStore()), map[*lock.Handle]string{}
+			c, owners := newBreakClient(t, memstore.New()), map[*lock.Handle]string{}
 			for _, owner := range []string{"run 10", "run 1", "Run 1", "run 1", ""} {
 				owners[holdAs(t, c.locker, owner, kind)] = owner
 			}
@@ -180,7 +180,7 @@ func TestBreakOwner_SeveralHolders_RevokesOnlyItsOwn(t *testing.T) {
 
 // slow answers Inspect with a holder that has released its slot meanwhile.
 type slow struct {
-	*memory.Store
+	*memstore.Store
 	gone []lock.Entry
 }
 
@@ -192,7 +192,7 @@ func (s *slow) Inspect(ctx context.Context, name string) ([]lock.Entry, error) {
 
 // Break takes a semaphore away from all its holders, though one has released it meanwhile.
 func TestBreakOfSlots(t *testing.T) {
-	s := &slow{Store: memory.NewStore()}
+	s := &slow{Store: memstore.New()}
 	l, err := lock.New(s)
 	if err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func TestBreakOfSlots(t *testing.T) {
 
 // renewsOnceMore shows a holder as etcd does: the renewal that finds the revocation starts the TTL anew.
 type renewsOnceMore struct {
-	*memory.Store
+	*memstore.Store
 
 	ttl     time.Duration
 	renewal time.Time
@@ -254,7 +254,7 @@ func TestBreak_StuckHolderRenewsOnceMore_WaitsForItsExpiry(t *testing.T) {
 	for _, ttl := range []time.Duration{lock.DefaultTTL, 10 * time.Minute} {
 		for _, untilRenewal := range []time.Duration{time.Second, ttl / 3} {
 			virtualtime.Test(t, func(t *testing.T) {
-				l, err := lock.New(&renewsOnceMore{memory.NewStore(), ttl, time.Now().Add(untilRenewal)})
+				l, err := lock.New(&renewsOnceMore{memstore.New(), ttl, time.Now().Add(untilRenewal)})
 				expect.OK(t, err)
 				defer l.Close()
 				if code, out, err := (&breakClient{locker: l}).breakOwn(t.Context()); code != 0 || err != nil {

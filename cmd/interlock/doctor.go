@@ -20,6 +20,8 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/engine/settings"
+	"github.com/interlock-go/lock/internal/feature/private"
+	"github.com/interlock-go/lock/internal/harness/bench"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 )
@@ -30,7 +32,8 @@ with replicas it writes and deletes a test entry.
 
 Problems marked "!" can break mutual exclusion or make locks unavailable. Lines marked
 "?" are checks prevented by a missing permission or a server setting, and lines marked "-"
-are notes. Neither affects the exit code.
+are notes. Neither affects the exit code. With --json, each finding has a message, an
+impact, a fix and a severity: critical ("!"), warning, skipped ("?") or info ("-").
 
 With --second-url or LOCK_SECOND_URL, doctor checks a move: each store, whether they work
 together, what each lacks compared with the other, and the token base. To see the tokens,
@@ -153,7 +156,7 @@ func (e *examined) label() string {
 
 // heading is label with the address, which errors have already and findings may lack.
 func (e *examined) heading() string {
-	if server := serverOf(e.url); server != "" && e.position != "" {
+	if server := bench.ServerOf(e.url); server != "" && e.position != "" {
 		return e.label() + " at " + server
 	}
 	return e.label()
@@ -193,7 +196,7 @@ func hasProblem(all []checkup.Finding) bool {
 }
 
 func (e *examined) checkUp(ctx context.Context) (all []checkup.Finding, err error) {
-	if err := validateParams(e.url); err != nil {
+	if err := private.ValidateParams(e.url); err != nil {
 		return nil, err
 	}
 	url := strings.TrimSuffix(driver.TrimURL(e.url), "?")
@@ -245,11 +248,9 @@ func printFindings(w io.Writer, e *examined, all []checkup.Finding, whole, asJSO
 	if asJSON {
 		out := json.NewEncoder(w)
 		for _, f := range all {
-			if err := out.Encode(struct {
-				Store string `json:"store"`
-				Role  string `json:"role,omitempty"`
-				checkup.Finding
-			}{e.scheme, e.role, f}); err != nil {
+			line := newFindingJSON(e.scheme, f)
+			line.Role = e.role
+			if err := out.Encode(line); err != nil {
 				return err
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/feature/private"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 )
 
@@ -74,7 +75,7 @@ func examineEntry(ctx context.Context, cmd *cobra.Command, s stores, jobs []stri
 		return code
 	}
 	l, err := pair.connect(contract.WithReadOnly(ctx), noWarnings)
-	if isMisuse(err) && code != 0 { // examineMove has reported it
+	if private.IsMisuse(err) && code != 0 { // examineMove has reported it
 		return code
 	} else if err != nil {
 		return notAcquired(report.Text(), cmd, ofStore(s.entry.label(), err))

@@ -14,6 +14,7 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/format"
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/internal/feature/jobrun"
+	"github.com/interlock-go/lock/internal/feature/private"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -59,7 +60,7 @@ func (o *inspectFlags) forget(ctx context.Context, cmd *cobra.Command, readOnly 
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s has no record\n", format.Name(name))
 		o.notePrefix()
 		return exitcode.NoRecord, nil
-	case isMisuse(unreadable), errors.Is(unreadable, lock.ErrUnavailable), errors.Is(unreadable, context.DeadlineExceeded):
+	case private.IsMisuse(unreadable), errors.Is(unreadable, lock.ErrUnavailable), errors.Is(unreadable, context.DeadlineExceeded):
 		return 0, unreadable
 	}
 	l, err := o.connect(ctx, noWarnings)

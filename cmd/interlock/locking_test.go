@@ -11,8 +11,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 // openError returns the error of the scheme "refusing" in the test that is running.
@@ -23,7 +23,7 @@ func init() {
 		if err := openError(); err != nil {
 			return nil, err
 		}
-		return memory.NewBackend(memory.NewStore())
+		return memstore.New(), nil
 	}, "refusing")
 }
 

@@ -23,12 +23,14 @@ import (
 	"github.com/interlock-go/lock/cmd/interlock/internal/redact"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/cmd/interlock/internal/supervise"
+	"github.com/interlock-go/lock/internal/harness/bench"
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
 func main() {
 	redis.SetLogger(silent{})
 	torture.Client()
+	bench.Holder()
 	code := 0
 	root := newRoot(&code)
 	root.SetOut(&stdout{signaled: signaled})

@@ -17,9 +17,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/feature/period"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 )
 
@@ -133,8 +133,8 @@ func playCase(t *testing.T, c jobCase, caller string, call func(*casePlay, conte
 	virtualtime.Test(t, func(t *testing.T) {
 		start := caseTime(cmp.Or(c.start, "10:00"))
 		time.Sleep(time.Until(start) - 5*time.Second)
-		store := &caseStore{Store: memory.NewStore(), faults: map[caseFault]int{}}
-		other, err := memory.New(t.Context(), store.Store)
+		store := &caseStore{Store: memstore.New(), faults: map[caseFault]int{}}
+		other, err := lock.New(store.Store)
 		expect.OK(t, err)
 		defer other.Close()
 		ctx, stop := context.WithTimeout(t.Context(), 20*time.Minute)

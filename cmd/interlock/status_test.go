@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/memory"
 )
 
 func TestStatus_Overdue(t *testing.T) {
@@ -35,7 +35,7 @@ func TestStatus_Overdue(t *testing.T) {
 }
 
 // recordsRefused is a store whose user may inspect locks, but not read records.
-type recordsRefused struct{ *memory.Store }
+type recordsRefused struct{ *memstore.Store }
 
 func (recordsRefused) ReadRecord(context.Context, string) (int64, error) {
 	return 0, fmt.Errorf("%w: no right to read records", lock.ErrRefused)
@@ -43,7 +43,7 @@ func (recordsRefused) ReadRecord(context.Context, string) (int64, error) {
 
 func TestStatus_RecordsRefused(t *testing.T) {
 	t.Parallel()
-	l, err := lock.New(recordsRefused{memory.NewStore()})
+	l, err := lock.New(recordsRefused{memstore.New()})
 	if err != nil {
 		t.Fatal(err)
 	}

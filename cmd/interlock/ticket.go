@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/feature/private"
 )
 
 // ticketInMove returns the error for a ticket on two stores.
@@ -105,7 +106,7 @@ func (o *ticketOptions) lockFor(l lock.Locker) ([]lock.Option, error) {
 	cancel()
 	d := time.Duration(o.lasts)
 	refusal := func(o ...lock.Option) error {
-		if _, err := l.TryAcquire(ended, "-", o...); isMisuse(err) {
+		if _, err := l.TryAcquire(ended, "-", o...); private.IsMisuse(err) {
 			return errors.Unwrap(err) // without the name
 		}
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock/cmd/interlock/internal/exitcode"
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
+	"github.com/interlock-go/lock/internal/feature/private"
 	"github.com/interlock-go/lock/internal/harness/torture"
 )
 
@@ -62,7 +63,7 @@ func newTorture(code *int) *cobra.Command {
 					return nil
 				}
 			}
-			if o.URL, err = withoutParams(s.url, holdParams()...); err != nil {
+			if o.URL, err = private.WithoutParams(s.url, private.HoldParams()...); err != nil {
 				return err
 			}
 			stores{url: o.URL}.warnOfMemory(report.Text())
@@ -81,7 +82,7 @@ func newTorture(code *int) *cobra.Command {
 				return misuse{cmd, err}
 			}
 			r, err := torture.Run(ctx, o)
-			if isMisuse(err) {
+			if private.IsMisuse(err) {
 				return misuse{cmd, err}
 			}
 			if err != nil {

@@ -77,7 +77,7 @@ const (
    Each holder gets a higher fencing token, and the storage refuses older ones.
 
 Next, run "make compare" to see five real stores side by side, or read
-examples/demo/sale.go for the code of each row, and docs/start.md for your own.
+examples/demo/sale.go for the code of each row, and docs/tutorial.md for your own.
 `
 )
 

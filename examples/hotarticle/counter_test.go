@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 // transactions returns how many transactions have written the article's sales.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
@@ -608,7 +608,7 @@ func TestAcquireWithAnEndedCtx(t *testing.T) {
 func TestAcquire_ReaderInsideItsReadLock_SaysWhyItWaits(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		s := memory.NewStore()
+		s := memstore.New()
 		l := lockerOn(t, s, lock.Logger(slog.New(slog.NewTextHandler(&out, nil))))
 		outer, err := lock.All(t.Context(), l, []string{"n", "z"}, lock.Shared())
 		expect.OK(t, err)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 // withoutOptions is a wrapper that drops the options of Acquire.
@@ -31,7 +31,7 @@ func testBareAndWrapped(t *testing.T, test func(t *testing.T, s *distantStore, l
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				s := distant(memory.NewStore())
+				s := distant(memstore.New())
 				test(t, s, wrap(lockerOn(t, s)))
 			})
 		})
@@ -91,7 +91,7 @@ func TestDoAll_SlowStore_KeepsItsLocks(t *testing.T) {
 
 // keepBusy makes two callers take turns with the name, so that it is never free. A holder keeps it for
 // as long as hold says.
-func keepBusy(t *testing.T, s *memory.Store, name string, hold func() time.Duration) (stop func()) {
+func keepBusy(t *testing.T, s *memstore.Store, name string, hold func() time.Duration) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
@@ -158,7 +158,7 @@ func TestDoAll_HolderGetsStuckDuringTheOrderedWait_BlocksNoOtherForLong(t *testi
 
 func TestDoAll_StuckName_ErrorNamesIt(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := memory.NewStore()
+		s := memstore.New()
 		l := lockerOn(t, distant(s), lock.MaxWait(time.Second))
 		holdFor(t, inMemory(t, s), "stuck", time.Minute)
 		for _, done := range []<-chan error{startCart(t, l, "a", "stuck"), startCart(t, l, "a", "b", "stuck")} {
@@ -172,7 +172,7 @@ func TestDoAll_StuckName_ErrorNamesIt(t *testing.T) {
 // The Handle keeps the values of the ctx with which All has acquired it.
 func TestAll_LaterWaitWithALocksContext_KeepsAll(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := memory.NewStore()
+		s := memstore.New()
 		l := inMemory(t, s)
 		hs, err := lock.All(t.Context(), l, []string{"a", "b"})
 		expect.OK(t, err)

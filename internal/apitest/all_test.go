@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
-func inMemory(t *testing.T, s *memory.Store) lock.Locker {
+func inMemory(t *testing.T, s *memstore.Store) lock.Locker {
 	t.Helper()
-	l, err := memory.New(t.Context(), s)
+	l, err := lock.New(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func inMemory(t *testing.T, s *memory.Store) lock.Locker {
 // each other in a circle, and each has all of them or none.
 func TestAllInAnyOrder(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := memory.NewStore()
+		s := memstore.New()
 		names := strings.Split("a b c d e f g h i j", " ")
 		backwards := slices.Clone(names)
 		slices.Reverse(backwards)
@@ -73,7 +73,7 @@ func TestAllInAnyOrder(t *testing.T) {
 // waited for all together.
 func TestAllOrNone(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l := inMemory(t, memory.NewStore())
+		l := inMemory(t, memstore.New())
 		c, err := l.Acquire(t.Context(), "c", lock.Owner("somebody"))
 		if err != nil {
 			t.Fatal(err)
@@ -103,7 +103,7 @@ func TestAllOrNone(t *testing.T) {
 // The first lock never lasts until the second is granted, and no time goes into waiting for a holder.
 func TestAll_KeepsStartingOver_FailsAfterMaxWait(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l := slow{inMemory(t, memory.NewStore())}
+		l := slow{inMemory(t, memstore.New())}
 		_, err := lock.All(t.Context(), l, []string{"a", "b"}, lock.MaxHold(time.Second/2), lock.MaxWait(5*time.Second))
 		if !errors.Is(err, lock.ErrUnavailable) || errors.Is(err, lock.ErrLost) || !strings.Contains(err.Error(), "waited 5s") {
 			t.Errorf("%v, want ErrUnavailable after 5s", err)
@@ -123,7 +123,7 @@ func (s slow) Acquire(ctx context.Context, name string, opts ...lock.Option) (*l
 // when all are held, the loss of one is that of all.
 func TestAllLosesOne(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := memory.NewStore()
+		s := memstore.New()
 		l := lockerOn(t, distant(s))
 		time.AfterFunc(roundTrip+time.Millisecond, func() {
 			if !s.Break("a") {
@@ -153,7 +153,7 @@ func TestAllLosesOne(t *testing.T) {
 }
 
 func TestAllRefuses(t *testing.T) {
-	l := inMemory(t, memory.NewStore())
+	l := inMemory(t, memstore.New())
 	for says, names := range map[string][]string{
 		`duplicate name "a"`: {"a", "b", "a"},
 		"no names":           nil,
@@ -180,7 +180,7 @@ func TestAllRefuses(t *testing.T) {
 // TestMaxWait: it ends the wait, not the work.
 func TestMaxWait(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l := inMemory(t, memory.NewStore())
+		l := inMemory(t, memstore.New())
 		err := lock.Do(t.Context(), l, "n", func(ctx context.Context, _ *lock.Handle) error {
 			began := time.Now()
 			_, err := l.Acquire(t.Context(), "n", lock.MaxWait(1500*time.Millisecond))
@@ -205,7 +205,7 @@ func TestMaxWait(t *testing.T) {
 // What All gives back, nobody has worked under, so MinHold keeps nobody out.
 func TestAllGivesBackWithoutMinHold(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l, _ := lock.New(memory.NewStore())
+		l, _ := lock.New(memstore.New())
 		defer l.Close()
 		b, _ := l.Acquire(t.Context(), "b")
 		defer b.Release(t.Context())
@@ -223,7 +223,7 @@ func TestAllGivesBackWithoutMinHold(t *testing.T) {
 
 func TestMinHoldWithoutRenewal(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l, _ := lock.New(memory.NewStore())
+		l, _ := lock.New(memstore.New())
 		defer l.Close()
 		h, _ := l.Acquire(t.Context(), "a", lock.NoRenew(), lock.TTL(10*time.Second), lock.MinHold(time.Minute))
 		time.Sleep(20 * time.Second)
@@ -237,7 +237,7 @@ func TestMinHoldWithoutRenewal(t *testing.T) {
 // TestAllGivesBackWhatIsLost: the loss of a lock frees it while All gives it back.
 func TestAllGivesBackWhatIsLost(t *testing.T) {
 	for range 300 {
-		s := memory.NewStore()
+		s := memstore.New()
 		b, err := inMemory(t, s).Acquire(expect.Context(t), "b")
 		if err != nil {
 			t.Fatal(err)

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/migrate"
 )
 
@@ -45,7 +45,7 @@ func TestBreak_TicketInMoveAndWaiterWithItsLabel_WaiterGetsTheLock(t *testing.T)
 	for _, oldFirst := range []bool{true, false} {
 		testPipeline(t, func(t *testing.T, p *pipeline) {
 			first, _ := p.process()
-			second, err := lock.New(memory.NewStore())
+			second, err := lock.New(memstore.New())
 			expect.OK(t, err)
 			defer second.Close()
 			if !oldFirst {
@@ -71,7 +71,7 @@ func TestBreak_TicketInMoveAndWaiterWithItsLabel_WaiterGetsTheLock(t *testing.T)
 func TestBreak_HoldersLog_NamesBreak(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		l, err := lock.New(memory.NewStore(), lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+		l, err := lock.New(memstore.New(), lock.Logger(slog.New(slog.NewTextHandler(&log, nil))))
 		expect.OK(t, err)
 		all, err := lock.Inspect(t.Context(), l, must(t, l).Name())
 		expect.OK(t, err)

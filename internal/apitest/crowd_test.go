@@ -14,9 +14,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 )
 
 // remoteStore adds a round trip of 2 ms to a Store.
-type remoteStore struct{ *memory.Store }
+type remoteStore struct{ *memstore.Store }
 
 func (s remoteStore) Traits() driver.Traits {
 	traits := s.Store.Traits()
@@ -87,7 +87,7 @@ type sale struct {
 
 func newSale(t *testing.T, lockers, slots int) *sale {
 	s := &sale{t: t, kind: lock.Slots(slots), gap: rand.New(rand.NewPCG(1, 2)).ExpFloat64}
-	store := remoteStore{memory.NewStore()}
+	store := remoteStore{memstore.New()}
 	for range lockers {
 		s.lockers = append(s.lockers, lockerOn(t, store))
 	}
@@ -200,7 +200,7 @@ func TestCrowd_PatientWaiter_IsServed(t *testing.T) {
 // Neither work that fails nor a ctx that ends after the work counts as giving up.
 func TestCrowd_NobodyGivesUp_KeepsTheOrder(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		l := lockerOn(t, remoteStore{memory.NewStore()})
+		l := lockerOn(t, remoteStore{memstore.New()})
 		var order []int
 		var all sync.WaitGroup
 		for i := range 100 {
@@ -230,7 +230,7 @@ func TestCrowd_NobodyGivesUp_KeepsTheOrder(t *testing.T) {
 func TestCrowd_BesideImpatientCallers_PatientOnesRecover(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const buyerGap, impatientGap = 2 * orderWork, orderWork / 2
-		l := lockerOn(t, remoteStore{memory.NewStore()})
+		l := lockerOn(t, remoteStore{memstore.New()})
 		holdFor(t, l, "article", 4*time.Second)
 		var failed atomic.Int64
 		var all sync.WaitGroup

@@ -14,9 +14,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/fence"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 var cartNames = []string{"a", "b", "c"}
@@ -87,7 +87,7 @@ func TestDoAll_OneLockLost_ReturnsAsDoDoes(t *testing.T) {
 	for _, result := range []error{nil, context.Canceled, fence.ErrStale, fence.ErrUnconfirmed} {
 		for _, name := range cartNames {
 			virtualtime.Test(t, func(t *testing.T) {
-				s := memory.NewStore()
+				s := memstore.New()
 				l := inMemory(t, s)
 				err := doCart(t, l, func(ctx context.Context) error {
 					entries, err := lock.Inspect(t.Context(), l, name)
@@ -112,7 +112,7 @@ func TestDoAll_OneLockLost_ReturnsAsDoDoes(t *testing.T) {
 
 func TestDoAll_PanicOrGoexit_ReleasesAll(t *testing.T) {
 	for want, exit := range map[any]func(){"oops": func() { panic("oops") }, nil: runtime.Goexit} {
-		s := memory.NewStore()
+		s := memstore.New()
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			defer func() {
@@ -129,7 +129,7 @@ func TestDoAll_PanicOrGoexit_ReleasesAll(t *testing.T) {
 
 func TestDoAll_Close_KeepsLocksUntilReturn(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s, closed := memory.NewStore(), make(chan error, 1)
+		s, closed := memstore.New(), make(chan error, 1)
 		l, rival := inMemory(t, s), inMemory(t, s)
 		err := doCart(t, l, func(ctx context.Context) error {
 			go func() { closed <- l.Close() }()
@@ -151,7 +151,7 @@ func TestDoAll_Close_KeepsLocksUntilReturn(t *testing.T) {
 
 func TestDoAll_MaxHold_CountsFromLastGrant(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := memory.NewStore()
+		s := memstore.New()
 		holdFor(t, inMemory(t, s), "c", 5*time.Second)
 		l := inMemory(t, s)
 		wantErr(t, "DoAll", doCart(t, l, func(ctx context.Context) error {
@@ -172,7 +172,7 @@ func TestDoAll_MaxWaitOfTheLocker_LimitsTheWholeWait(t *testing.T) {
 		"wrapped": func(l lock.Locker) lock.Locker { return wrapper{l} },
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
-			s := memory.NewStore()
+			s := memstore.New()
 			l := wrap(lockerOn(t, s, lock.MaxWait(time.Second)))
 			holdInTurn := func() time.Time {
 				time.Sleep(time.Minute)
@@ -201,7 +201,7 @@ func TestDoAll_TimeIsUpAfterAWait_ReportsTheHolder(t *testing.T) {
 	}{{"a", false, false}, {"a", false, true}, {"a", true, false}, {"b", false, true}, {"b", true, true}} {
 		for limit := time.Second + time.Millisecond; limit < time.Second+5*roundTrip; limit += roundTrip / 4 {
 			virtualtime.Test(t, func(t *testing.T) {
-				s := memory.NewStore()
+				s := memstore.New()
 				l := lockerOn(t, distant(s), lock.Observe(func(_ context.Context, e lock.Event) {
 					if errors.Is(e.Err, lock.ErrUnavailable) {
 						t.Errorf("%+v, after %v: the Observer got %v", c, limit, e.Err)
@@ -231,7 +231,7 @@ func TestDoAll_TimeIsUpAfterAWait_ReportsTheHolder(t *testing.T) {
 
 func TestDoAll_OutageAfterAShortWait_IsUnavailable(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := distant(memory.NewStore())
+		s := distant(memstore.New())
 		s.silentFor(time.Minute, "c")
 		holdFor(t, inMemory(t, s.Store), "a", 100*time.Millisecond)
 		err := doCart(t, lockerOn(t, s), context.Cause, lock.MaxWait(time.Second))
@@ -248,7 +248,7 @@ func TestDoAll_FreeNamesOutlastMaxWait_Succeeds(t *testing.T) {
 	nothing := func(context.Context, map[string]lock.Token) error { return nil }
 	for _, c := range []struct{ wrapped, explicit, firstIsHeld bool }{{}, {explicit: true}, {wrapped: true}, {firstIsHeld: true}, {true, true, true}} {
 		virtualtime.Test(t, func(t *testing.T) {
-			s, names, limit := distant(memory.NewStore()), numberedNames(600), maxWait
+			s, names, limit := distant(memstore.New()), numberedNames(600), maxWait
 			s.calls = 4
 			if c.firstIsHeld { // which leaves less than a round trip of MaxWait
 				limit = time.Second + roundTrip + roundTrip/2
@@ -271,7 +271,7 @@ func TestDoAll_FreeNamesOutlastMaxWait_Succeeds(t *testing.T) {
 
 func TestDoAll_StoreIsSilentAfterTheFirstName_FailsAfterMaxWait(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := distant(memory.NewStore())
+		s := distant(memstore.New())
 		s.silentFor(time.Minute, "b", "c")
 		began := time.Now()
 		err := doCart(t, lockerOn(t, s, lock.MaxWait(time.Second)), context.Cause)
@@ -301,7 +301,7 @@ func TestDoAll_StoreWithoutTokens_PassesHandlesInTheOrderOfNames(t *testing.T) {
 
 func TestDoAll_PlainAndLockLost_FailsEvenIfTheFunctionDoesNot(t *testing.T) {
 	for _, name := range cartNames {
-		s := memory.NewStore()
+		s := memstore.New()
 		wantErr(t, "DoAll", lock.DoAll(expect.Context(t), inMemory(t, s), cartNames, func(ctx context.Context, _ lock.Handles) error {
 			s.Break(name)
 			<-ctx.Done()
@@ -312,7 +312,7 @@ func TestDoAll_PlainAndLockLost_FailsEvenIfTheFunctionDoesNot(t *testing.T) {
 }
 
 func TestDoAll_PlainAndBadInput_IsRefused(t *testing.T) {
-	l, ctx := inMemory(t, memory.NewStore()), expect.Context(t)
+	l, ctx := inMemory(t, memstore.New()), expect.Context(t)
 	fn := func(context.Context, lock.Handles) error { return nil }
 	wantErr(t, "no names", lock.DoAll(ctx, l, nil, fn), lock.ErrInvalid)
 	wantErr(t, "no function", lock.DoAll(ctx, l, cartNames, nil), lock.ErrInvalid)

@@ -16,14 +16,14 @@ import (
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 // lateServer is a store in memory whose answer to Open a test decides.
 type lateServer struct {
-	data          *memory.Store
+	data          *memstore.Store
 	scheme        string
 	secondURL     config.Secret
 	traits        func(*driver.Traits) // or nil
@@ -84,7 +84,7 @@ func testLate(t *testing.T, test func(*testing.T, *lateServer)) {
 
 // newLateServer returns a server that is down. None of its stores may outlast the test.
 func newLateServer(t *testing.T) *lateServer {
-	s := &lateServer{data: memory.NewStore(), scheme: fmt.Sprint("late", lateSchemes.Add(1))}
+	s := &lateServer{data: memstore.New(), scheme: fmt.Sprint("late", lateSchemes.Add(1))}
 	s.answer.Store(serverDown)
 	driver.Register(func(ctx context.Context, _ *driver.URL) (driver.Store, error) {
 		s.dials.Add(1)
@@ -106,9 +106,8 @@ func newLateServer(t *testing.T) *lateServer {
 }
 
 func (s *lateServer) connect() driver.Store {
-	store, _ := memory.NewBackend(s.data)
 	s.stores.Add(1)
-	return lateStore{store, store.(driver.Recorder), store.(driver.Detacher), s}
+	return lateStore{s.data, s.data, s.data, s}
 }
 
 // rival returns an ordinary Locker, which reaches the server at any time.

@@ -16,9 +16,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/engine/settings"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 var schemes atomic.Int64
@@ -317,7 +317,7 @@ func TestTimeout_TooShort_IsNamed(t *testing.T) {
 		_, err = lock.Open(within(time.Second), silent+"://")
 		want(err, context.DeadlineExceeded, "deadline of 1s")
 
-		l, err := lock.New(memory.NewStore())
+		l, err := lock.New(memstore.New())
 		expect.OK(t, err)
 		defer l.Close()
 		_, err = l.Acquire(within(0), "n")

@@ -13,10 +13,10 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/migrate"
 	"github.com/interlock-go/lock/once"
 )
@@ -45,7 +45,7 @@ func (l *logLines) all() []string {
 }
 
 // ageless is a store that does not know for how long a lock has been held.
-type ageless struct{ *memory.Store }
+type ageless struct{ *memstore.Store }
 
 func (s ageless) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
 	all, err := s.Store.Inspect(ctx, name)
@@ -57,16 +57,16 @@ func (s ageless) Inspect(ctx context.Context, name string) ([]driver.Entry, erro
 
 // testStoresThatTellMoreOrLess runs test with a Locker that logs, on stores that differ in what they
 // say about a holder.
-func testStoresThatTellMoreOrLess(t *testing.T, test func(t *testing.T, s *memory.Store, l lock.Locker, log *logLines)) {
+func testStoresThatTellMoreOrLess(t *testing.T, test func(t *testing.T, s *memstore.Store, l lock.Locker, log *logLines)) {
 	t.Helper()
-	for name, view := range map[string]func(*memory.Store) driver.Store{
-		"everything":    func(s *memory.Store) driver.Store { return s },
-		"no age":        func(s *memory.Store) driver.Store { return ageless{s} },
-		"no inspection": func(s *memory.Store) driver.Store { return struct{ driver.Store }{s} },
+	for name, view := range map[string]func(*memstore.Store) driver.Store{
+		"everything":    func(s *memstore.Store) driver.Store { return s },
+		"no age":        func(s *memstore.Store) driver.Store { return ageless{s} },
+		"no inspection": func(s *memstore.Store) driver.Store { return struct{ driver.Store }{s} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
-				s, log := memory.NewStore(), new(logLines)
+				s, log := memstore.New(), new(logLines)
 				test(t, s, lockerOn(t, view(s), log.option()), log)
 			})
 		})
@@ -95,7 +95,7 @@ func arrive(t *testing.T, l lock.Locker, name string, gap, d, work time.Duration
 }
 
 func TestLogger_StuckHolder_IsNamedSoonAndSeldom(t *testing.T) {
-	testStoresThatTellMoreOrLess(t, func(t *testing.T, s *memory.Store, l lock.Locker, log *logLines) {
+	testStoresThatTellMoreOrLess(t, func(t *testing.T, s *memstore.Store, l lock.Locker, log *logLines) {
 		expect.OK(t, errorOf(inMemory(t, s).Acquire(t.Context(), "sku:42", lock.Owner("web-1"))))
 		arrive(t, l, "sku:42", time.Second, 10*time.Second, 0)
 		if lines := log.all(); len(lines) != 1 || !strings.Contains(lines[0], "name=sku:42 holder=web-1 held_for") {
@@ -110,7 +110,7 @@ func TestLogger_StuckHolder_IsNamedSoonAndSeldom(t *testing.T) {
 
 func TestLogger_TicketStaysInUse_NamesItsLock(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s, log := memory.NewStore(), new(logLines)
+		s, log := memstore.New(), new(logLines)
 		l := lockerOn(t, s, log.option())
 		h, err := l.Acquire(t.Context(), "deploy", lock.Detachable())
 		expect.OK(t, err)
@@ -129,7 +129,7 @@ func TestLogger_TicketStaysInUse_NamesItsLock(t *testing.T) {
 }
 
 func TestLogger_OverloadedLock_NamesNoHolder(t *testing.T) {
-	testStoresThatTellMoreOrLess(t, func(t *testing.T, s *memory.Store, l lock.Locker, log *logLines) {
+	testStoresThatTellMoreOrLess(t, func(t *testing.T, s *memstore.Store, l lock.Locker, log *logLines) {
 		defer keepBusy(t, s, "hot", func() time.Duration { return 2 * time.Second })()
 		if failed := arrive(t, l, "hot", 100*time.Millisecond, time.Minute, time.Second); failed < 500 {
 			t.Errorf("only %d callers have given up", failed)
@@ -142,7 +142,7 @@ func TestLogger_OverloadedLock_NamesNoHolder(t *testing.T) {
 
 func TestLogger_ManyStuckNames_AtMostALineASecond(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s, log := memory.NewStore(), new(logLines)
+		s, log := memstore.New(), new(logLines)
 		l := lockerOn(t, s, log.option())
 		var callers sync.WaitGroup
 		for _, name := range numberedNames(1100) {
@@ -159,7 +159,7 @@ func TestLogger_ManyStuckNames_AtMostALineASecond(t *testing.T) {
 
 func TestLogger_LongHoldsWithPatientStandbys_LogsNothing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s, second, log := memory.NewStore(), memory.NewStore(), new(logLines)
+		s, second, log := memstore.New(), memstore.New(), new(logLines)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Hour)
 		defer cancel()
 		work := func(ctx context.Context, d time.Duration) error {
@@ -199,7 +199,7 @@ func TestLogger_LongHoldsWithPatientStandbys_LogsNothing(t *testing.T) {
 
 func TestAcquire_WaitFails_SaysForHowLongTheLockIsHeld(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		s := memory.NewStore()
+		s := memstore.New()
 		l := inMemory(t, s)
 		holdFor(t, inMemory(t, s), "n", 20*time.Second)
 		expect.InBackground(t, inMemory(t, s), "n", lock.Owner("web-1"))

@@ -14,16 +14,16 @@ import (
 	"github.com/interlock-go/lock/config"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/memory"
 	"github.com/interlock-go/lock/once"
 	"github.com/interlock-go/lock/test/catalog"
 )
 
 func TestMain(m *testing.M) {
 	testserver.IsolateAWS()
-	driver.Register(func(context.Context, *driver.URL) (driver.Store, error) { return unsuitable{memory.NewStore()}, nil }, "unsuitable")
+	driver.Register(func(context.Context, *driver.URL) (driver.Store, error) { return unsuitable{memstore.New()}, nil }, "unsuitable")
 	m.Run()
 }
 
@@ -63,6 +63,9 @@ func openAndClose(t *testing.T, url string, e config.Entry) error {
 // use makes the calls that e announces, and holds their locks at the same time.
 func use(t *testing.T, url string, e config.Entry) error {
 	ctx, name := expect.Context(t), t.Name()
+	if e.Purpose == config.Correctness && (strings.HasPrefix(url, "redis") || strings.HasPrefix(url, "redlock")) {
+		url = catalog.WithQuery(url, "fencing=counter") // as the entry does
+	}
 	l, err := lock.Open(ctx, url)
 	expect.OK(t, err)
 	defer l.Close()

@@ -23,8 +23,8 @@ import (
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/memory"
 )
 
 var must = expect.OK
@@ -300,7 +300,7 @@ func lockEndsDuringCommit(t *testing.T, d *database) {
 			})
 		},
 	}
-	locker, err := lock.New(memory.NewStore())
+	locker, err := lock.New(memstore.New())
 	must(t, err)
 	t.Cleanup(func() { _ = locker.Close() })
 	fenced, err := lock.Fenced(locker, lock.FencingVolatile)

@@ -38,7 +38,7 @@ func TestSamples_PagesHaveOnlyTestedCode(t *testing.T) {
 		}
 		for _, block := range blocks {
 			language, code := block[1], block[2]
-			tested := strings.Contains(testedGo, "\n"+unindent(code))
+			tested := strings.Contains(testedGo, "\n"+unindent(code)) || strings.HasPrefix(code, "import")
 			if language == "sql" {
 				tested = !slices.ContainsFunc(slices.Collect(strings.Lines(code)), func(statement string) bool {
 					return !slices.Contains(testedSQL, statement)

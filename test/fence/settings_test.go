@@ -17,8 +17,8 @@ import (
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/memory"
 )
 
 // writer fences the resource r, through either package.
@@ -196,7 +196,7 @@ func TestStoppedWriterDoesNotBlockTheNext(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, w writer, token lock.Token) {
 		must(t, w.migrate())
-		locker, err := lock.New(memory.NewStore())
+		locker, err := lock.New(memstore.New())
 		must(t, err)
 		defer locker.Close()
 		h, err := locker.Acquire(expect.Context(t), "r", lock.TTL(3*time.Second))

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/test/catalog"
 )
 

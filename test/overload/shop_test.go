@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
 )
 
 // shopOrders is how many orders arrive at a shop.
@@ -85,7 +85,7 @@ func (w wrapper) Unwrap() lock.Locker { return w.Locker }
 func (s shop) run(t *testing.T, getsStuck bool) (result sales) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
-		store := distant{memory.NewStore()}
+		store := distant{memstore.New()}
 		lockers := make([]lock.Locker, s.lockers)
 		for i := range lockers {
 			l, err := lock.New(store, lock.MaxWait(s.maxWait))

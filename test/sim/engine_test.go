@@ -15,7 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/torture"
-	"github.com/interlock-go/lock/memory"
+	"github.com/interlock-go/lock/internal/memstore"
 )
 
 // world is a store behind a bad network, from a seed: requests and answers are
@@ -24,7 +24,7 @@ type world struct {
 	seed   uint64
 	flaw   string // planted in the store
 	stores storesOf
-	server *memory.Store
+	server *memstore.Store
 	single sync.Mutex // the server carries out one request at a time
 
 	firstToken time.Duration // how long the store may delay the first token of a name

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/memory"
 )
 
 // The simulators play the seeds from 1 to these.
@@ -59,7 +59,7 @@ func play(t *testing.T, run scenario, stores storesOf, flaw string, seed uint64)
 
 func newEngineWorld(stores storesOf, flaw string, seed uint64) *world {
 	return &world{
-		seed: seed, flaw: flaw, stores: stores, server: memory.NewStore(), rng: rand.New(rand.NewPCG(seed, 0)),
+		seed: seed, flaw: flaw, stores: stores, server: memstore.New(), rng: rand.New(rand.NewPCG(seed, 0)),
 		freed: make(map[string]bool), ended: make(map[string]bool), lastID: make(map[string]string),
 		holds: make(map[string][]*hold), tokens: make(map[string]lock.Token),
 	}

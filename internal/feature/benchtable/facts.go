@@ -11,34 +11,48 @@ import (
 
 type guarantees = driver.Guarantees
 
-// facts returns the sections that need no measurement.
-func (c comparison) facts() []Section {
+func (c comparison) guarantees() Section {
 	survives := func(fault driver.Faults) Row {
 		return c.guarantee("Survives a "+fault.String(), func(g guarantees) string { return survival(g, fault) })
 	}
-	return []Section{
-		{"Declared guarantees", []Row{
-			c.row("Store", func(x *result) Cell { return Cell{Text: x.Guarantees.Backend} }),
-			c.guarantee("Suits correctness", suitsCorrectness),
-			c.guarantee("Fencing tokens", func(g guarantees) string { return g.Fencing.String() }),
-			c.setting("Lock ends with connection", func(x *result) string { return yesNo(x.EndsWithConnection) }),
-			c.guarantee("Frozen holder's lock ends", frozenLockEnds),
-			survives(driver.FaultRestart),
-			survives(driver.FaultServer),
-			survives(driver.FaultPartition),
-			survives(driver.FaultClock),
-		}},
-		{"Declared features", []Row{
-			c.guarantee("Shortest TTL", func(g guarantees) string { return formatTTL(g.MinTTL) }),
-			c.guarantee("Longest TTL", func(g guarantees) string { return formatTTL(g.MaxTTL) }),
-			c.flag("Extend to another TTL", func(g guarantees) bool { return g.Extend }),
-			c.flag("Read-write locks", func(g guarantees) bool { return g.Shared }),
-			c.flag("Semaphores", func(g guarantees) bool { return g.Slots }),
-			c.flag("Strict FIFO order", func(g guarantees) bool { return g.FIFO }),
-			c.flag("Job records", func(g guarantees) bool { return g.Records }),
-			c.flag("Tickets", func(g guarantees) bool { return g.Detach }),
-		}},
+	return Section{"Declared guarantees", []Row{
+		c.row("Store", func(x *result) Cell { return Cell{Text: x.Guarantees.Backend} }),
+		c.guarantee("Suits correctness", suitsCorrectness),
+		c.guarantee("Fencing tokens", func(g guarantees) string { return g.Fencing.String() }),
+		c.setting("Lock ends with connection", func(x *result) string { return yesNo(x.EndsWithConnection) }),
+		c.guarantee("Frozen holder's lock ends", frozenLockEnds),
+		survives(driver.FaultRestart),
+		survives(driver.FaultServer),
+		survives(driver.FaultPartition),
+		survives(driver.FaultClock),
+	}}
+}
+
+func (c comparison) features() Section {
+	return Section{"Declared features", []Row{
+		c.guarantee("Shortest TTL", func(g guarantees) string { return formatTTL(g.MinTTL) }),
+		c.guarantee("Longest TTL", func(g guarantees) string { return formatTTL(g.MaxTTL) }),
+		c.flag("Extend to another TTL", func(g guarantees) bool { return g.Extend }),
+		c.flag("Read-write locks", func(g guarantees) bool { return g.Shared }),
+		c.flag("Semaphores", func(g guarantees) bool { return g.Slots }),
+		c.flag("Strict FIFO order", func(g guarantees) bool { return g.FIFO }),
+		c.flag("Job records", func(g guarantees) bool { return g.Records }),
+		c.flag("Tickets", func(g guarantees) bool { return g.Detach }),
+	}}
+}
+
+func hasFailover(x *result) bool { return x.Failover != nil }
+
+// failover returns no section unless one was measured.
+func (c comparison) failover() []Section {
+	if !slices.ContainsFunc(c.stores, hasFailover) {
+		return nil
 	}
+	return []Section{{"Measured failover", []Row{
+		c.fact("Lock kept", hasFailover, func(x *result) string { return yesNo(x.Failover.LockKept) }),
+		c.fact("Two holders", hasFailover, func(x *result) string { return yesNo(x.Failover.TwoHolders) }),
+		c.fact("Grants stopped for", hasFailover, func(x *result) string { return formatOutage(x.Failover.Outage) }),
+	}}}
 }
 
 func (c comparison) crash() Section {
@@ -61,9 +75,9 @@ func (c comparison) notes() (notes []string) {
 		`Durable tokens can go backwards after a failover to a lagging replica. A config entry for correctness opts in to that risk with "fencing: durable".`)
 	add(func(g guarantees) bool { return g.Fencing == driver.FencingVolatile },
 		`Volatile tokens can go backwards after a failover or a restart that loses data. A config entry for correctness opts in to that risk with "fencing: volatile".`)
-	add(hasTokensOff, "Redis and Redlock issue volatile tokens if the URL has the parameter fencing=counter.")
+	add(hasTokensOff, "Redis and Redlock issue volatile tokens for a config entry for correctness, or if the URL has the parameter fencing=counter.")
 	plainFigures := "Their figures without tokens come from a second Locker without that parameter."
-	if slices.ContainsFunc(c.stores, c.paidForTokens) {
+	if slices.ContainsFunc(c.stores, paidForTokens) {
 		plainFigures = "To measure them without tokens, leave that parameter out."
 	}
 	add(AlwaysPaysForTokens, "With fencing=counter, every lock on Redis and Redlock gets a token. "+plainFigures)
@@ -74,8 +88,16 @@ func (c comparison) notes() (notes []string) {
 	}
 	add(func(g guarantees) bool { return g.Backend == "postgres" || g.Backend == "mysql" },
 		"On Postgres and MySQL, the slower SQL table (postgres+table://, mysql+table://) has job records and tickets, and its locks outlast a connection.")
+	declared := "Guarantees, features and whether recovery grows with the TTL are what each store declares, and are not measured."
+	if slices.ContainsFunc(c.stores, hasFailover) {
+		notes = append(notes, "For the failover, each store ran on other, replicated servers, and its leader was killed while a lock was held. "+
+			"The replicas were up to date: one that lags also loses locks on Redis and the SQL table. Redis and Postgres promote a replica after 5 s here.",
+			"Two holders means that a waiter got the lock before its TTL was over. The first holder may have been told by then, but only a fence stops a write that is under way.")
+	} else {
+		declared += " To measure a failover, use storetest.Compare."
+	}
 	return append(notes,
-		"Guarantees, features and whether recovery grows with the TTL are what each store declares, and are not measured. To test a failover, use package storetest.",
+		declared,
 		"A restart is a crash of all servers. In a partition, the servers are cut off from each other.",
 		"Job records run a job once per period. Tickets pass a lock to a later process.",
 		"Hand-off is the time from a release until a waiter has the lock, and recovery the time from a crash. If recovery grows with the TTL, expect it to take about the configured TTL.")
@@ -84,6 +106,9 @@ func (c comparison) notes() (notes []string) {
 func hasTokensOff(g guarantees) bool {
 	return isRedis(g.Backend) && g.Fencing == driver.FencingNone
 }
+
+// TokenSkipper is a Locker that takes the locks which ask for no token without fencing=counter.
+type TokenSkipper interface{ SkipsTokens() }
 
 // AlwaysPaysForTokens reports whether even the locks that ask for no token are slower than they
 // would be with the store's tokens turned off.
@@ -152,6 +177,14 @@ func yesNo(yes bool) string {
 		return "yes"
 	}
 	return "no"
+}
+
+// formatOutage hides the time between two of the measurement's locks.
+func formatOutage(d time.Duration) string {
+	if d < 100*time.Millisecond {
+		return "< 100ms"
+	}
+	return FormatDuration(d)
 }
 
 // formatTTL writes d exactly, as a URL accepts it.

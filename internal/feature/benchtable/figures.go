@@ -14,6 +14,9 @@ const (
 	ColumnHandOff = "hand-off"
 	ColumnOneName = "one name/s"
 
+	ColumnWorkMany    = "work/s"
+	ColumnWorkOneName = "one name work/s"
+
 	TokenSuffix = "+token" // follows the name of a store that was asked for fencing tokens
 )
 
@@ -57,15 +60,23 @@ func (c comparison) speed(callers int) []Section {
 	}
 }
 
-// paidForTokens reports whether the figures of x without tokens include the cost of tokens.
-func (c comparison) paidForTokens(x *result) bool {
-	return AlwaysPaysForTokens(x.Guarantees) && !slices.Contains(c.withPlainLocker, x.Name)
+// work returns no section unless the user's own work was measured.
+func (c comparison) work(callers int) []Section {
+	if !slices.ContainsFunc(c.stores, func(x *result) bool { return x.WorkMany > 0 || x.WorkOneName > 0 }) {
+		return nil
+	}
+	return []Section{{"With your work", []Row{
+		c.figure(fmt.Sprintf("Locks/s, %d names", callers), rate, ranking{ColumnWorkMany, ""}, func(x *result) float64 { return x.WorkMany }),
+		c.figure("Locks/s, one busy name", rate, ranking{ColumnWorkOneName, ""}, func(x *result) float64 { return x.WorkOneName }),
+	}}}
 }
+
+func paidForTokens(x *result) bool { return x.TokensAlwaysOn }
 
 // withoutTokens is figure for a row above one with tokens. It leaves out the figures that paid for
 // tokens. Such a store might be the best without them, so no other is then marked as that.
 func (c comparison) withoutTokens(label string, u unit, r ranking, of func(*result) float64) Row {
-	paid := func(x *result) bool { return c.paidForTokens(x) && of(x) != 0 }
+	paid := func(x *result) bool { return x.TokensAlwaysOn && of(x) != 0 }
 	row := c.figure(label, u, r, func(x *result) float64 {
 		if paid(x) {
 			return 0
@@ -88,7 +99,7 @@ func (c comparison) withoutTokens(label string, u unit, r ranking, of func(*resu
 func (c comparison) longestWait() Row {
 	row := c.figure("Longest wait", duration, unranked, func(x *result) float64 { return float64(x.LongestOne) })
 	for i, x := range c.stores {
-		if c.paidForTokens(x) && x.LongestOne > 0 {
+		if x.TokensAlwaysOn && x.LongestOne > 0 {
 			row.Cells[i].Text += " (tokens)"
 		}
 	}

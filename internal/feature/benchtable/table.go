@@ -9,7 +9,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
-// result and tie have the fields of evaluate.Result and evaluate.Tie, whose package imports this one.
+// These have the fields of the types of the same names in evaluate, whose package imports this one.
 type (
 	result = struct {
 		Name       string
@@ -27,6 +27,14 @@ type (
 
 		ConfiguredTTL                            time.Duration
 		EndsWithConnection, RecoveryGrowsWithTTL bool
+
+		TokensAlwaysOn        bool
+		WorkMany, WorkOneName float64
+		Failover              *failover
+	}
+	failover = struct {
+		LockKept, TwoHolders bool
+		Outage               time.Duration
 	}
 	tie = struct {
 		Column string `json:"column"`
@@ -64,14 +72,11 @@ type Cell struct {
 type comparison struct {
 	stores []*result
 	ties   map[tie]bool
-
-	withPlainLocker []string // see New
 }
 
 // New returns the table of an evaluate.Report. callers is the number of concurrent callers.
-// withPlainLocker names the stores whose figures without tokens come from a Locker without fencing=counter.
-func New[R ~result, T ~tie](results []R, ties []T, callers int, withPlainLocker ...string) Table {
-	c := comparison{ties: map[tie]bool{}, withPlainLocker: withPlainLocker}
+func New[R ~result, T ~tie](results []R, ties []T, callers int) Table {
+	c := comparison{ties: map[tie]bool{}}
 	var t Table
 	for _, r := range results {
 		store := result(r)
@@ -81,7 +86,7 @@ func New[R ~result, T ~tie](results []R, ties []T, callers int, withPlainLocker 
 	for _, pair := range ties {
 		c.ties[tie(pair)] = true
 	}
-	t.Sections = slices.Concat(c.facts(), c.speed(callers), []Section{c.crash()})
+	t.Sections = slices.Concat([]Section{c.guarantees()}, c.failover(), []Section{c.features()}, c.speed(callers), c.work(callers), []Section{c.crash()})
 	t.Notes = c.notes()
 	return t
 }

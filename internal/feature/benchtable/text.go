@@ -21,7 +21,7 @@ func (t Table) Text() string {
 		b.WriteString(t.columns(from, min(from+maxColumns, len(t.Names))))
 	}
 	b.WriteString(wrap("* marks the clear best of a row, and ≈ a difference from another store that may be noise. " +
-		"p99, fairness, longest wait and recovery are not ranked."))
+		"p99, fairness, longest wait, recovery and failovers are not ranked."))
 	for _, note := range t.Notes {
 		b.WriteString(wrap(note))
 	}

@@ -5,6 +5,7 @@ package private
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -110,4 +111,9 @@ func Hold(ctx context.Context, h *lock.Handle, fn func(context.Context, *lock.Ha
 // have been taken with an option.
 func ReleaseAt(ctx context.Context, h *lock.Handle, end driver.Instant) (needed time.Duration, err error) {
 	return unexported.ReleaseAt(ctx, h, end)
+}
+
+// IsMisuse reports whether err blames the arguments or the choice of store, not the store's state.
+func IsMisuse(err error) bool {
+	return errors.Is(err, lock.ErrInvalid) || errors.Is(err, lock.ErrUnsupported) || errors.Is(err, lock.ErrNoToken)
 }

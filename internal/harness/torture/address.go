@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/interlock-go/lock/conformance/faultproxy"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 // ports has the default ports of the schemes whose servers can be reached through a proxy.

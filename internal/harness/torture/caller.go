@@ -21,12 +21,6 @@ type caller struct {
 }
 
 func (c *caller) work(ctx context.Context) {
-	if c.Only == victim {
-		_, err := c.locker.Acquire(ctx, c.Prefix)
-		c.say(event{Kind: "got", Err: text(err)})
-		<-ctx.Done()
-		return
-	}
 	for ctx.Err() == nil {
 		time.Sleep(c.below(20 * time.Millisecond))
 		if c.Only == Leaders {

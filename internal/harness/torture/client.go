@@ -33,12 +33,8 @@ type part struct {
 	Prefix  string
 	TTL     time.Duration
 	Seed    uint64
-	Only    string // as in Options, or victim
+	Only    string // as in Options
 }
-
-// victim is the part of a client that takes the lock Prefix and holds it until it is
-// killed.
-const victim = "victim"
 
 // event is what a client reports. Events come in the order in which they happened. The
 // kinds read and write ask for an answer.
@@ -78,9 +74,8 @@ func start(heard func(event)) (*child.Process, error) {
 // newPrefix returns a random start for the names of all locks.
 func newPrefix(what string) string { return what + strings.ToLower(cryptorand.Text()[:10]) + "/" }
 
-// Client takes locks until it is told to end, or killed, if Run or StartHolder have started
-// this process. Otherwise it returns at once. A program that calls Run or StartHolder must
-// call it first.
+// Client takes locks until it is told to end, or killed, if Run has started this process.
+// Otherwise it returns at once. A program that calls Run must call it first.
 func Client() {
 	if os.Getenv(clientEnv) == "" {
 		return

@@ -22,9 +22,10 @@ import (
 	_ "github.com/interlock-go/lock/all"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
-	"github.com/interlock-go/lock/memory"
+	_ "github.com/interlock-go/lock/memory"
 )
 
 var must = expect.OK
@@ -92,13 +93,13 @@ func TestServerGoneAtTheEnd_Long(t *testing.T) {
 
 // flawed is a store in memory with one flaw, of flawed://FLAW.
 type flawed struct {
-	*memory.Store
+	*memstore.Store
 	flaw string
 }
 
 // One store for all Lockers of a process.
 var (
-	inMemory = memory.NewStore()
+	inMemory = memstore.New()
 	holders  sync.Map // by name: what frees the last holder's lock
 )
 

@@ -10,13 +10,13 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ulid"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/storekit/slot"
-	"github.com/interlock-go/lock/memory"
 )
 
 // countingStore counts its calls, and fails the test for one that package lock would not make.
 type countingStore struct {
-	*memory.Store
+	*memstore.Store
 	t     *testing.T
 	calls atomic.Int64
 }
@@ -46,7 +46,7 @@ func (s *countingStore) Do(ctx context.Context, claims []*driver.Claim) {
 func TestDo_BatchSharesCalls(t *testing.T) {
 	t.Parallel()
 	var slots slot.Numbered
-	s := &countingStore{Store: memory.NewStore(), t: t}
+	s := &countingStore{Store: memstore.New(), t: t}
 	newClaims := func() []*driver.Claim {
 		claims := make([]*driver.Claim, countingBatch)
 		for i := range claims {

@@ -12,14 +12,14 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/memory"
 )
 
 // store has numbered slots over locks in memory.
 type store struct {
-	*memory.Store
+	*memstore.Store
 	slots    slot.Numbered
 	noShared bool
 	lossy    atomic.Bool // it loses some requests and answers
@@ -66,7 +66,7 @@ func open(t *testing.T, s *store) lock.Locker {
 }
 
 // awaitEntries waits until the store has n holders of any kind.
-func awaitEntries(t *testing.T, locks *memory.Store, n int) {
+func awaitEntries(t *testing.T, locks *memstore.Store, n int) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		var names []string
@@ -96,7 +96,7 @@ func TestNames(t *testing.T) {
 
 func TestLostRequestsLeaveNothing(t *testing.T) {
 	for _, noShared := range []bool{false, true} {
-		locks := memory.NewStore()
+		locks := memstore.New()
 		var inUse [3]atomic.Int32
 		use := func(l lock.Locker) {
 			n, acquire := len(inUse), l.Acquire
@@ -141,7 +141,7 @@ func TestLostRequestsLeaveNothing(t *testing.T) {
 }
 
 func TestLargestSemaphore(t *testing.T) {
-	s := &store{Store: memory.NewStore(), noShared: true}
+	s := &store{Store: memstore.New(), noShared: true}
 	l, all := open(t, s), lock.Slots(driver.MaxNumberedSlots)
 	for i := range driver.MaxNumberedSlots {
 		_, err := l.TryAcquire(t.Context(), "pool", all)
@@ -160,7 +160,7 @@ func TestLargestSemaphore(t *testing.T) {
 
 func TestSlotIsLostWithEitherLock(t *testing.T) {
 	for _, name := range []string{"pool", slot.Name("pool", 0)} {
-		s := &store{Store: memory.NewStore()}
+		s := &store{Store: memstore.New()}
 		h, err := open(t, s).Acquire(expect.Context(t), "pool", lock.Slots(2))
 		expect.OK(t, err)
 		s.Break(name)
@@ -172,7 +172,7 @@ func TestSlotIsLostWithEitherLock(t *testing.T) {
 }
 
 func TestFirstWaiterDoesNotBlockOthers(t *testing.T) {
-	locks := memory.NewStore()
+	locks := memstore.New()
 	var latest *store
 	acquire := func(n int, opts ...lock.Option) <-chan error {
 		latest = &store{Store: locks, noShared: true}

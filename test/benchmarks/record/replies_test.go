@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 // unheard has a caller give up before the answer comes. If its call returns the lock all the same,

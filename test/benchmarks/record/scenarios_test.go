@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/interlock-go/lock/conformance/faultproxy"
+	"github.com/interlock-go/lock/internal/harness/faultproxy"
 )
 
 // next has another take the lock that a was cut off from.

@@ -126,7 +126,7 @@ func TestBenchPage(t *testing.T) {
 			t.Errorf("the page has %q", not)
 		}
 	}
-	if charts := strings.Count(string(page), "<svg"); charts != 5 {
+	if charts := strings.Count(string(page), `class="card chart"`); charts != 5 {
 		t.Errorf("%d charts, want latency, throughput, recovery and a timeline for each store", charts)
 	}
 }

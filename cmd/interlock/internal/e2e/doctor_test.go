@@ -47,11 +47,11 @@ func TestDoctor(t *testing.T) {
 			out, errOut, code := look(t, "doctor", "--json", test.url(t))
 			var found []string
 			for line := range strings.Lines(out) {
-				var f struct{ Store, What, Why, Mend string }
-				if err := json.Unmarshal([]byte(line), &f); err != nil || f.Store == "" || f.What == "" || f.Why == "" || f.Mend == "" {
+				var f struct{ Store, Severity, Message, Impact, Fix string }
+				if err := json.Unmarshal([]byte(line), &f); err != nil || f.Store == "" || f.Severity == "" || f.Message == "" || f.Impact == "" || f.Fix == "" {
 					t.Errorf("a finding without all its parts: %s (%v)", line, err)
 				}
-				found = append(found, f.What)
+				found = append(found, f.Message)
 			}
 			all := strings.Join(found, "\n")
 			for _, want := range test.want {

@@ -49,7 +49,7 @@ func TestSASL_DigestMD5_Long(t *testing.T) {
 	expect.OK(t, os.WriteFile(jaas, bytes.ReplaceAll(text, []byte(saslPassword), []byte("another")), 0o600))
 	expect.OK(t, odd.Kill())
 	expect.OK(t, odd.Restart())
-	finding := regexp.MustCompile(`"what":"[^"]*` + regexp.QuoteMeta(odd.Addr()) + `.*password`)
+	finding := regexp.MustCompile(`"message":"[^"]*` + regexp.QuoteMeta(odd.Addr()) + `.*password`)
 	poll(t, "doctor finds the server that refuses the password", func() bool {
 		out, code := script(t, `"$0" doctor --json "$1"`, plain+mechanism)
 		if strings.Contains(out, "XZQ") {

@@ -18,46 +18,35 @@ import (
 	"github.com/interlock-go/lock/internal/harness/child"
 )
 
-// Options has the settings of Verify.
-type Options struct {
+// runOptions has the settings of a runner.
+type runOptions struct {
 	// Only names the checks to run; if it is empty, all run.
 	Only []string
 
 	// Args are the arguments for child processes: with them this program must call
-	// [Child] with the same Subject. If Args is nil there are no child processes.
+	// childOf with the same Subject. If Args is nil there are no child processes.
 	Args []string
 
 	// Done is called after each check, possibly concurrently.
-	Done func(Outcome)
+	Done func(outcome)
 }
 
-// Outcome is the result of one check.
-type Outcome struct {
-	Check   Check
+// outcome is the result of one check.
+type outcome struct {
+	Check   check
 	Err     error  // why it failed
 	Skipped string // why it was not run
 	Took    time.Duration
 	Log     []string
 }
 
-// Result is the result of a run.
-type Result struct {
-	Outcomes []Outcome
-}
-
-// Err returns the failures, each with the broken rule.
-func (r *Result) Err() error {
-	var errs []error
-	for _, o := range r.Outcomes {
-		if o.Err != nil {
-			errs = append(errs, o.failure())
-		}
-	}
-	return errors.Join(errs...)
+// result is the result of a run.
+type result struct {
+	Outcomes []outcome
 }
 
 // String returns the numbers of passed, failed and skipped checks.
-func (r *Result) String() string {
+func (r *result) String() string {
 	var passed, failed, skipped int
 	for _, o := range r.Outcomes {
 		switch {
@@ -72,41 +61,10 @@ func (r *Result) String() string {
 	return fmt.Sprintf("%d checks passed, %d failed, %d not run", passed, failed, skipped)
 }
 
-// Verify runs the suite outside of go test. It returns an error only if the suite
-// could not run; failed checks are in the Result.
-func Verify(ctx context.Context, s Subject, o Options) (*Result, error) {
-	r, err := newRunner(s, o)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.start(ctx); err != nil {
-		return nil, err
-	}
-	for _, p := range []phase{together, alone, disturbing} {
-		var running sync.WaitGroup
-		for _, c := range checks {
-			if c.phase != p || len(o.Only) > 0 && !slices.Contains(o.Only, c.Name) {
-				continue
-			}
-			if reason := r.skip(c); reason != "" {
-				r.record(Outcome{Check: c, Skipped: reason})
-				continue
-			}
-			if p == together {
-				running.Go(func() { r.record(r.perform(ctx, c)) })
-			} else {
-				r.record(r.perform(ctx, c))
-			}
-		}
-		running.Wait()
-	}
-	return &r.result, r.stop()
-}
-
 // runner runs checks against one server.
 type runner struct {
 	subject Subject
-	options Options
+	options runOptions
 	server  *Server
 	promise lock.Guarantees
 	silent  bool          // the store is no driver.Inspector
@@ -117,13 +75,13 @@ type runner struct {
 	stalls  stallMeter
 
 	mu     sync.Mutex
-	result Result
+	result result
 }
 
 // atOnce is how many checks run together. They spend most of their time waiting.
 const atOnce = 8
 
-func newRunner(s Subject, o Options) (*runner, error) {
+func newRunner(s Subject, o runOptions) (*runner, error) {
 	if s.Start == nil {
 		return nil, errors.New("conformance: Subject.Start is nil")
 	}
@@ -138,7 +96,7 @@ func newRunner(s Subject, o Options) (*runner, error) {
 		}
 	}
 	for _, name := range o.Only {
-		if !slices.ContainsFunc(checks, func(c Check) bool { return c.Name == name }) {
+		if !slices.ContainsFunc(checks, func(c check) bool { return c.Name == name }) {
 			return nil, fmt.Errorf("conformance: no check is called %q", name)
 		}
 	}
@@ -194,7 +152,7 @@ func (r *runner) stop() error {
 	return nil
 }
 
-func (r *runner) record(o Outcome) {
+func (r *runner) record(o outcome) {
 	r.mu.Lock()
 	r.result.Outcomes = append(r.result.Outcomes, o)
 	r.mu.Unlock()
@@ -241,7 +199,7 @@ func (r *runner) without(ability string) string {
 }
 
 // skip returns why a check is not run, or "".
-func (r *runner) skip(c Check) string {
+func (r *runner) skip(c check) string {
 	for _, n := range c.needs {
 		if reason := r.without(n); reason != "" {
 			return reason
@@ -284,14 +242,14 @@ var errMissingAbility = errors.New("which the Subject does not have: give it, or
 
 // perform runs one check within its time limit. It tries again only if nothing but timing
 // assertions failed, during a measured stall.
-func (r *runner) perform(ctx context.Context, c Check) Outcome {
+func (r *runner) perform(ctx context.Context, c check) outcome {
 	if c.phase == together {
 		r.slots <- struct{}{}
 		defer func() { <-r.slots }()
 	}
 	for _, n := range c.needs {
 		if err := r.missing(n); err != nil {
-			return Outcome{Check: c, Err: err}
+			return outcome{Check: c, Err: err}
 		}
 	}
 	bound := c.bound
@@ -305,12 +263,12 @@ func (r *runner) perform(ctx context.Context, c Check) Outcome {
 	if r.subject.Long {
 		bound *= 10
 	}
-	o := Outcome{Check: c}
+	o := outcome{Check: c}
 	began := time.Now()
 	for range 4 {
 		start := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, bound)
-		t := &T{runner: r, check: c, ctx: ctx}
+		t := &tester{runner: r, check: c, ctx: ctx}
 		o.Err = r.attempt(t, bound)
 		cancel()
 		o.Log = append(o.Log, t.lines()...)
@@ -332,7 +290,7 @@ type notRunError string
 func (e notRunError) Error() string { return string(e) }
 
 // attempt runs a check until it ends or ctx does.
-func (r *runner) attempt(t *T, bound time.Duration) error {
+func (r *runner) attempt(t *tester, bound time.Duration) error {
 	done := make(chan error, 1)
 	go func() { done <- t.perform() }()
 	select {
@@ -350,7 +308,7 @@ func (r *runner) attempt(t *T, bound time.Duration) error {
 }
 
 // perform calls the check and then cleans up after it.
-func (t *T) perform() (err error) {
+func (t *tester) perform() (err error) {
 	defer func() {
 		if cerr := t.cleanUp(); cerr != nil {
 			err = errors.Join(err, cerr)

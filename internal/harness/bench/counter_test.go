@@ -1,4 +1,4 @@
-package main
+package bench
 
 import (
 	"errors"
@@ -12,18 +12,19 @@ import (
 	"github.com/interlock-go/lock/evaluate"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	_ "github.com/interlock-go/lock/redis"
 )
 
-func openCounterStore(t *testing.T) (*benchStore, *testserver.Redis) {
+func openCounterStore(t *testing.T) (*store, *testserver.Redis) {
 	t.Helper()
 	server := testserver.NeedRedis(t, testserver.RedisOptions{Own: true})
-	all, closeAll, err := openTargets(t.Context(), []benchTarget{{url: server.URL() + "?token_base=1000&fencing=counter&prefix=app:"}})
+	all, closeAll, err := openTargets(t.Context(), []Target{{URL: server.URL() + "?token_base=1000&fencing=counter&prefix=app:"}}, lock.Open)
 	expect.OK(t, err)
 	t.Cleanup(closeAll)
 	return all[0], server
 }
 
-func TestBenchStore_Counter_OnlyLocksThatAskGetTokens(t *testing.T) {
+func TestOpenTargets_Counter_OnlyLocksThatAskGetTokens(t *testing.T) {
 	s, server := openCounterStore(t)
 	var last lock.Token
 	for _, l := range []lock.Locker{s.locker, s.peer} {
@@ -49,7 +50,7 @@ func TestBenchStore_Counter_OnlyLocksThatAskGetTokens(t *testing.T) {
 	}
 }
 
-func TestBenchStore_OneLockerFails_ErrorSaysWhich(t *testing.T) {
+func TestOpenTargets_OneLockerFails_ErrorSaysWhich(t *testing.T) {
 	for name, closesPlain := range map[string]bool{"with counter": false, "without counter": true} {
 		t.Run(name, func(t *testing.T) {
 			s, _ := openCounterStore(t)

@@ -1,4 +1,4 @@
-package main
+package bench
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/engine/settings"
+	"github.com/interlock-go/lock/internal/feature/benchtable"
 )
 
 // counterLocker measures a Redis or Redlock store with fencing=counter, where every lock gets a
@@ -17,6 +18,8 @@ type counterLocker struct {
 
 	plain lock.Locker
 }
+
+var _ benchtable.TokenSkipper = (*counterLocker)(nil)
 
 // tokenNameSuffix keeps the locks of the two Lockers apart.
 const tokenNameSuffix = "/token"
@@ -32,7 +35,7 @@ func ofPlainLocker(err error) error {
 func (l *counterLocker) Acquire(ctx context.Context, name string, opts ...lock.Option) (*lock.Handle, error) {
 	var asked settings.Lock
 	_ = settings.Apply(&asked, opts...) // either Locker returns the error
-	if asked.Fenced {
+	if asked.Fenced || asked.TokenIfAny {
 		return l.Locker.Acquire(ctx, name+tokenNameSuffix, opts...)
 	}
 	h, err := l.plain.Acquire(ctx, name, opts...)
@@ -49,6 +52,9 @@ func (l *counterLocker) TryAcquire(ctx context.Context, name string, opts ...loc
 	h, err = l.plain.TryAcquire(ctx, name, opts...)
 	return h, ofPlainLocker(err)
 }
+
+// SkipsTokens implements [benchtable.TokenSkipper].
+func (l *counterLocker) SkipsTokens() {}
 
 func (l *counterLocker) Unwrap() lock.Locker { return l.Locker }
 
