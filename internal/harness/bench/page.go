@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -98,6 +99,9 @@ type lineChart struct {
 	XAxis, YAxis []tick
 }
 
+// yTicks is the most intervals on the axis of rates.
+const yTicks = 5
+
 type segment struct {
 	Color          int
 	X1, Y1, X2, Y2 string
@@ -117,6 +121,8 @@ func newLineChart(stores []column, rates map[string][]evaluate.Rate) *lineChart 
 	if highest == 0 {
 		return nil
 	}
+	gap := roundUp(highest / yTicks)
+	highest = gap * math.Ceil(highest/gap)
 	steps := rates[stores[0].Name]
 	x := func(step int) string { return percent(float64(step), float64(len(steps)-1)) }
 	y := func(rate float64) string { return percent(highest-rate, highest) }
@@ -124,7 +130,7 @@ func newLineChart(stores []column, rates map[string][]evaluate.Rate) *lineChart 
 	for i, r := range steps {
 		c.XAxis = append(c.XAxis, tick{x(i), strconv.Itoa(r.Callers)})
 	}
-	for _, rate := range []float64{0, highest / 4, highest / 2, highest * 3 / 4, highest} {
+	for rate := 0.0; rate < highest+gap/2; rate += gap {
 		c.YAxis = append(c.YAxis, tick{y(rate), benchtable.FormatRate(rate)})
 	}
 	for _, s := range stores {
@@ -134,6 +140,12 @@ func newLineChart(stores []column, rates map[string][]evaluate.Rate) *lineChart 
 		}
 	}
 	return c
+}
+
+// roundUp returns the next number that has only one significant digit.
+func roundUp(v float64) float64 {
+	unit := math.Pow(10, math.Floor(math.Log10(v)))
+	return unit * math.Ceil(v/unit)
 }
 
 // turnChart shows who held the lock: a row for each caller, a box for each hold.
