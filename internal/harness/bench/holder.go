@@ -18,12 +18,15 @@ const holderEnv = "INTERLOCK_BENCH_HOLDER"
 
 // holderTask comes on standard input, since the URL may have a password.
 type holderTask struct {
-	URL, Name string
-	TTL       time.Duration
+	URL  string        `json:"url"`
+	Name string        `json:"name"`
+	TTL  time.Duration `json:"ttl"`
 }
 
 // holderReply is the line that a holder prints once it has the lock, or has failed.
-type holderReply struct{ Err *string }
+type holderReply struct {
+	Err *string `json:"holder_error"`
+}
 
 // Holder returns at once, unless [Measure] has started this process to be killed. Then it holds a
 // lock, and never returns. A program that calls Measure must call Holder first.

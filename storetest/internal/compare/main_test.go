@@ -45,6 +45,6 @@ func TestCompare(t *testing.T) {
 
 	html, err := os.ReadFile(filepath.Join(t.ArtifactDir(), "report.html"))
 	expect.OK(t, err)
-	expect.OK(t, os.WriteFile(*page, html, 0o644)) //nolint:gosec // others may read it
+	expect.OK(t, os.WriteFile(*page, html, 0o644))
 	fmt.Fprintf(os.Stdout, "\n%v\nThe servers were local, so your network will add to these times.\nOpen %s in a browser for the charts.\n", report, *page)
 }
