@@ -147,10 +147,10 @@ func TestFormatOthers(t *testing.T) {
 		value := record{ttl: 10 * time.Second, others: test.others, mark: test.mark, lease: 10, owner: "web#1:4711+3"}.String()
 		read := parseRecord(&mvccpb.KeyValue{Value: []byte(value), Lease: 10})
 		owner, ttl := read.owner, read.ttl
-		taken := slot.Taken{}
-		taken.Add(strings.Fields(value)[0])
-		if value != test.want || read.String() != value || othersOf([]byte(value)) != test.others || owner != "web#1:4711+3" || ttl != 10*time.Second || taken[1] != (test.mark != "") {
-			t.Errorf("%q, read as %d others, %q, %v, the slots %v; want %q", value, othersOf([]byte(value)), owner, ttl, taken, test.want)
+		wantsSlot1 := &claimState{key: "own", slot: 1, others: 2}
+		taken := wantsSlot1.chooseSlot([]*mvccpb.KeyValue{{Key: []byte("p/n/" + strings.Repeat("0", idLen)), Value: []byte(value), Lease: 10}})
+		if value != test.want || read.String() != value || othersOf([]byte(value)) != test.others || owner != "web#1:4711+3" || ttl != 10*time.Second || taken != (test.mark != "") {
+			t.Errorf("%q, read as %d others, %q, %v, slot 1 taken: %v; want %q", value, othersOf([]byte(value)), owner, ttl, taken, test.want)
 		}
 	}
 }
