@@ -148,7 +148,7 @@ func TestFormatOthers(t *testing.T) {
 		read := parseRecord(&mvccpb.KeyValue{Value: []byte(value), Lease: 10})
 		owner, ttl := read.owner, read.ttl
 		wantsSlot1 := &claimState{key: "own", slot: 1, others: 2}
-		taken := wantsSlot1.chooseSlot([]*mvccpb.KeyValue{{Key: []byte("p/n/" + strings.Repeat("0", idLen)), Value: []byte(value), Lease: 10}})
+		taken := wantsSlot1.chooseSlot([]*mvccpb.KeyValue{{Key: []byte("p/n~" + strings.Repeat("0", idLen)), Value: []byte(value), Lease: 10}})
 		if value != test.want || read.String() != value || othersOf([]byte(value)) != test.others || owner != "web#1:4711+3" || ttl != 10*time.Second || taken != (test.mark != "") {
 			t.Errorf("%q, read as %d others, %q, %v, slot 1 taken: %v; want %q", value, othersOf([]byte(value)), owner, ttl, taken, test.want)
 		}

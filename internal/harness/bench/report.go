@@ -56,10 +56,10 @@ func (r *Report) WriteJSON(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if len(r.twins) == 0 { // this keeps the order of the keys
+	if len(r.twins) == 0 {
 		return json.NewEncoder(w).Encode(json.RawMessage(text))
 	}
-	var report object
+	var report map[string]json.RawMessage
 	var parts struct {
 		Stores []object `json:"stores"`
 	}
@@ -73,7 +73,9 @@ func (r *Report) WriteJSON(w io.Writer) error {
 		store["same_url_as"] = t.sameURLAs
 		stores = slices.Insert(stores, t.position, store)
 	}
-	report["stores"] = stores
+	if report["stores"], err = json.Marshal(stores); err != nil {
+		return err
+	}
 	return json.NewEncoder(w).Encode(report)
 }
 

@@ -109,14 +109,14 @@ func TestBenchPage(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &numbers); err != nil || len(numbers.Stores) != 2 || numbers.Stores[0].Name != "file" || numbers.Stores[0].P50 <= 0 {
 		t.Errorf("%v\n%s", err, out)
 	}
-	if tie := `"within_spread":[{"column":"p50","a":"file","b":"file&#43;token"}`; !strings.Contains(out, tie) {
+	if tie := `"within_spread":[{"column":"p50","a":"file","b":"file+token"}`; !strings.Contains(out, tie) {
 		t.Errorf("one round ranks nothing, but the JSON lacks %s:\n%s", tie, out)
 	}
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, says := range []string{">file<", "durable", "file+token", "with tokens", "may be noise", "Contention", "caller 4", "Crash recovery", "prefers-color-scheme: dark"} {
+	for _, says := range []string{">file<", "durable", "file&#43;token", "with tokens", "may be noise", "Contention", "caller 4", "Crash recovery", "prefers-color-scheme: dark"} {
 		if !strings.Contains(string(page), says) {
 			t.Errorf("the page does not say %q", says)
 		}
