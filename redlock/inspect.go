@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -168,7 +169,7 @@ func (s *store) list(ctx context.Context, prefix string) (entries []driver.Entry
 			if err != nil {
 				return err
 			}
-			if !slot.IsInternal(e.Name) {
+			if !slot.IsInternal(e.Name) && !contract.IsCheck(e.Name) { // hidden locks must not make List fail
 				b.add(e)
 			}
 		}

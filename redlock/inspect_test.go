@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
@@ -36,5 +37,17 @@ func TestInspect_HolderLosesAServerOfItsBareMajority(t *testing.T) {
 		if !slices.Equal(names, []string{"other"}) || !errors.Is(last, wantErr) {
 			t.Errorf("List of %q has %q and %v, want the other lock and %v", prefix, names, last, wantErr)
 		}
+	}
+}
+
+func TestList_LockOfCheckIsUndecided_IsNoError(t *testing.T) {
+	t.Parallel()
+	ss := start(t, 3, testserver.RedisOptions{})
+	ctx, s := t.Context(), reopen(t, ss.addrs(), "quarantine=off")
+	must(t, ss[0].Kill())
+	must(t, expect.NewClaim(s, contract.CheckName(0)).Take(ctx))
+	must(t, admin(t, ss[1].Addr()).FlushAll(ctx).Err())
+	for e, err := range s.List(ctx, "") {
+		t.Errorf("List has %+v, %v", e, err)
 	}
 }
