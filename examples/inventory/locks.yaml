@@ -3,6 +3,8 @@ lockers:
   reports:
     url: ${LOCK_URL}?prefix=shop
     purpose: efficiency
+    # With a store of its own, to start while that is down:
+    # start_if_down: true
 
   # A second holder could oversell, so a store without fencing tokens is refused at startup.
   stock:

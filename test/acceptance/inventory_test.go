@@ -185,9 +185,9 @@ func (w *warehouse) audit() {
 
 // exampleConfig returns the example's locks.yaml with other servers.
 func exampleConfig(t *testing.T, cache, locks *deployment) string {
-	text := strings.NewReplacer("redis://localhost:6379?prefix=shop", cache.URL, "etcd://localhost:2379?prefix=shop&", catalog.WithQuery(locks.URL, "")).
+	text := strings.NewReplacer("${LOCK_URL}?prefix=shop\n", cache.URL+"\n", "${LOCK_URL}?prefix=shop&", catalog.WithQuery(locks.URL, "")).
 		Replace(readFile(t, "../../examples/inventory/locks.yaml"))
-	if strings.Contains(text, "localhost") {
+	if strings.Contains(text, "LOCK_URL") {
 		t.Fatal("locks.yaml has a URL that this test does not replace")
 	}
 	return text
