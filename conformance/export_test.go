@@ -81,7 +81,7 @@ func (r *result) Err() error {
 }
 
 // ChildOf exports childOf.
-func ChildOf(t *testing.T, s Subject) { childOf(t, s) }
+func ChildOf(t any, s Subject) { childOf(t, s) }
 
 // ChecksWithRemedy returns the names in remedies.
 func ChecksWithRemedy() (names []string) {

@@ -265,7 +265,7 @@ var mutants = []mutant{
 func TestChild(t *testing.T) { conformance.ChildOf(t, broken("")) }
 
 // TestAloneChild is what those of alonePerProcess run.
-func TestAloneChild(t *testing.T) { conformance.ChildOf(t, alonePerProcess("")) }
+func TestAloneChild(t *testing.T) { conformance.ChildOf(nil, alonePerProcess("")) }
 
 func childArgs(test string) []string {
 	return []string{"-test.run=^" + test + "$", "-test.count=1", "-test.timeout=10m"}

@@ -215,7 +215,7 @@ func TestImports(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range []string{".", "faultproxy"} {
+	for _, dir := range []string{".", "../internal/harness/faultproxy"} {
 		p, err := build.Default.ImportDir(wd+"/"+dir, 0)
 		if err != nil {
 			t.Fatal(err)
