@@ -68,6 +68,11 @@ func TestCorrectnessNeedsTokens(t *testing.T) {
 				"inventory": {URL: config.Secret(url), Purpose: config.Correctness, Fencing: level},
 				"reports":   {URL: config.Secret(url), Purpose: config.Efficiency},
 			}}
+			g := l.Guarantees()
+			if g.Backend == "redis" || g.Backend == "redlock" { // the entry turns their tokens on
+				g.Fencing = lock.FencingVolatile
+				enough = g.Fencing >= level
+			}
 			set, err := c.Open(t.Context())
 			if err == nil {
 				if err := set.Close(); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/lockotel"
 	"github.com/interlock-go/lock/locktest"
+	_ "github.com/interlock-go/lock/memory"
 )
 
 // Example shows the spans of a request that takes a lock.
