@@ -7,6 +7,8 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // claimPhase is the state of a claim on its session. These are all the transitions:
@@ -60,7 +62,7 @@ type claimState struct {
 	waited   bool // a waiter acquired it, so more waiters are likely to be queued
 	lost     func(error)
 
-	// The rest is under s.mu.
+	// The rest is under s.Mu.
 
 	phase         claimPhase
 	op            lockOp        // what its statement does, while it is in flight
@@ -83,10 +85,10 @@ type claimState struct {
 	err           error         // why the last statement failed
 }
 
-// hasLock reports whether the lock was granted, and is not known to be released. s.mu is held.
+// hasLock reports whether the lock was granted, and is not known to be released. s.Mu is held.
 func (cs *claimState) hasLock() bool { return cs.phase == claimHeld || cs.phase == claimReleasing }
 
-// setPhase moves the claim to a phase, and updates the session's lists and counts. s.mu is held.
+// setPhase moves the claim to a phase, and updates the session's lists and counts. s.Mu is held.
 func (cs *claimState) setPhase(to claimPhase) {
 	s := cs.s
 	from := cs.phase
@@ -111,7 +113,7 @@ func (cs *claimState) setPhase(to claimPhase) {
 		cs.unlink()
 	}
 	if from == claimBlocked || !to.inFlight() {
-		s.changed.notify()
+		s.Notify()
 	}
 }
 
@@ -140,7 +142,7 @@ func (cs *claimState) unlink() {
 	cs.stamp = 0
 	if first == nil {
 		delete(s.locks, cs.key)
-		s.quota = min(s.quota+1, s.maxQuota)
+		s.quota = min(s.quota+1, s.maxQuota())
 		return
 	}
 	first.inDoubt = first.inDoubt || cs.inDoubt
@@ -148,11 +150,11 @@ func (cs *claimState) unlink() {
 }
 
 func newClaimState(s *session, c *driver.Claim) *claimState {
-	key := lockKey(s.st.o.Prefix, c.Name)
+	key := pgkeys.Lock(s.st.o.Prefix, c.Name)
 	queue := key
 	shared := c.Others > 0
 	if c.Queue || shared { // readers that ignore the queue could keep a waiting writer out for ever
-		queue = queueKey(key)
+		queue = pgkeys.Queue(key)
 	}
 	return &claimState{
 		s: s, key: key, queueKey: queue, shared: shared, owner: c.Owner, fenced: c.Fenced, lost: c.Lost,
@@ -169,20 +171,20 @@ func (cs *claimState) retainOrDetach(c *driver.Claim) bool {
 	if cs == nil {
 		return false
 	}
-	cs.s.mu.Lock()
+	cs.s.Mu.Lock()
 	inFlight := cs.phase.inFlight()
 	repeatsFree := cs.phase == claimReleasing && c.Op == driver.Free
-	replyLost := inFlight && cs.s.cause != nil
+	replyLost := inFlight && cs.s.Err() != nil
 	retain := cs.phase == claimHeld || repeatsFree || replyLost
 	if !retain {
 		cs.abandoned = true
 	}
-	cs.s.mu.Unlock()
+	cs.s.Mu.Unlock()
 	switch {
 	case retain:
 		return true
 	case inFlight:
-		c.Answer = driver.Answer{Err: errUnanswered}
+		c.Answer = driver.Answer{Err: pgsession.ErrUnanswered}
 	default:
 		cs.detach()
 	}
@@ -194,10 +196,10 @@ func (cs *claimState) retainOrDetach(c *driver.Claim) bool {
 
 // detach tells the pool that the claim no longer uses the session. It is idempotent.
 func (cs *claimState) detach() {
-	cs.s.mu.Lock()
+	cs.s.Mu.Lock()
 	wasDetached := cs.detached
 	cs.detached = true
-	cs.s.mu.Unlock()
+	cs.s.Mu.Unlock()
 	if !wasDetached {
 		cs.s.st.pool.leave(cs.s)
 	}
@@ -208,15 +210,15 @@ func (cs *claimState) detach() {
 // claim can be at the server, and Unknown otherwise.
 func (cs *claimState) answer(c *driver.Claim, err error) {
 	s := cs.s
-	s.mu.Lock()
+	s.Mu.Lock()
 	held := cs.phase == claimHeld
-	heldOnEndedSession := held && s.cause != nil
+	heldOnEndedSession := held && s.Err() != nil
 	notYetFreed := held && c.Op == driver.Free
 	switch {
 	case cs.phase.inFlight(), heldOnEndedSession, notYetFreed:
 		c.Answer = driver.Answer{Err: err}
 		if err == nil {
-			c.Err = fmt.Errorf("%w: %w", driver.ErrUnavailable, s.cause)
+			c.Err = fmt.Errorf("%w: %w", driver.ErrUnavailable, s.Err())
 		}
 	case held:
 		cs.grant(c)
@@ -227,7 +229,7 @@ func (cs *claimState) answer(c *driver.Claim, err error) {
 	default:
 		c.Answer = driver.Answer{State: driver.Held, Holder: cs.holder, HeldFor: heldAtSend(c, cs.holderGranted), Left: cs.holderTTL}
 	}
-	s.mu.Unlock()
+	s.Mu.Unlock()
 	if c.State == driver.Gone || c.State == driver.Held {
 		cs.detach()
 		if c.Op == driver.Take {

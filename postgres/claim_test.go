@@ -16,6 +16,8 @@ import (
 	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgerr"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 // If a statement without an answer took a lock, the lock is freed as soon as the server
@@ -107,7 +109,7 @@ func TestSecondFreeFreesNothingElse(t *testing.T) {
 	other, first, second := expect.Take(t, st, "other"), expect.Take(t, st, "n"), expect.NewClaim(st, "n")
 	on := first.Data.(*claimState).s
 	expect.Free(t, expect.Take(t, st, "prepared")) // no call is sent behind a statement that is not prepared
-	must(t, on.ping(t.Context()))
+	must(t, on.Ping(t.Context()))
 	p.SetMode(faultproxy.HoldReplies)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -170,7 +172,7 @@ func TestBrokenSessionBehindAPooler(t *testing.T) {
 		p.Cut()
 		conn, err := pgx.Connect(t.Context(), pooler.URL())
 		must(t, err)
-		_, err = conn.Exec(t.Context(), "SELECT pg_advisory_lock($1)", lockKey(defaultPrefix, "n")) // that one took, on the same process perhaps
+		_, err = conn.Exec(t.Context(), "SELECT pg_advisory_lock($1)", pgkeys.Lock(defaultPrefix, "n")) // that one took, on the same process perhaps
 		must(t, err)
 		<-held.terminated
 		if _, err := conn.Exec(t.Context(), "SELECT 1"); err != nil {
@@ -192,7 +194,7 @@ func TestBrokenHolderLearnsFirst(t *testing.T) {
 	must(t, admin.QueryRow(t.Context(), "SELECT oid FROM pg_database WHERE datname = current_database()").Scan(&database))
 	for i, first := 0, false; !first; i++ { // a name whose lock the server frees among the first
 		name = fmt.Sprint("n", i)
-		key := uint64(lockKey(defaultPrefix, name))
+		key := uint64(pgkeys.Lock(defaultPrefix, name))
 		first = freedFirst(database, uint32(key>>32), uint32(key), 1)
 	}
 	for round := range 6 {
@@ -224,7 +226,7 @@ func seesHolder(t *testing.T, admin *pgxpool.Pool, name string) {
 	t.Helper()
 	within(t, 15*time.Second, "the server has the waiter wait, who has seen the holder by then", func() bool {
 		var waits bool
-		must(t, admin.QueryRow(t.Context(), "SELECT bool_or(NOT l.granted) IS TRUE FROM pg_locks l WHERE "+strings.ReplaceAll(isLock("$1"), "l.granted", "true"), lockKey(defaultPrefix, name)).Scan(&waits))
+		must(t, admin.QueryRow(t.Context(), "SELECT bool_or(NOT l.granted) IS TRUE FROM pg_locks l WHERE "+strings.ReplaceAll(isLock("$1"), "l.granted", "true"), pgkeys.Lock(defaultPrefix, name)).Scan(&waits))
 		return waits
 	})
 }
@@ -285,7 +287,7 @@ func TestTimeOutRacesGrant(t *testing.T) {
 		freed := make(chan error, 1)
 		time.AfterFunc(time.Duration(1700+round%40*20)*time.Microsecond, func() { freed <- holder.Free(t.Context()) })
 		err := a.step(timeout{limit: 2 * time.Millisecond})
-		if !isCode(err, "57014") { // the server can report a lock timeout as a cancel request
+		if !pgerr.HasCode(err, "57014") { // the server can report a lock timeout as a cancel request
 			must(t, err)
 		}
 		if a.answer != "" {
@@ -293,7 +295,7 @@ func TestTimeOutRacesGrant(t *testing.T) {
 		}
 		a.cleanUp(err)
 		a.end()
-		seat.leave()
+		seat.Leave()
 		must(t, <-freed)
 		within(t, 15*time.Second, "nobody has the lock", func() bool {
 			pids, err := locked(t.Context(), admin, "n")
@@ -323,7 +325,7 @@ func TestAllocations(t *testing.T) {
 func TestAnswer_ServerEndedTheSession_IsNoGrant(t *testing.T) {
 	s := offlineSession(t)
 	cs := holderOn(s, 0)
-	s.stopAs(endedByServer, errClosed)
+	s.Stop(errBackendGone)
 	c := &driver.Claim{Op: driver.Take}
 	cs.answer(c, nil)
 	if c.State == driver.Granted {

@@ -19,6 +19,8 @@ import (
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgserver"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // Settings of Pgpool-II.
@@ -194,8 +196,8 @@ func TestDetectPgpool_SilentStandby_DoesNotWait(t *testing.T) {
 	defer conn.Close(t.Context())
 	must(t, servers[1].Pause())
 	defer func() { must(t, servers[1].Resume()) }()
-	got, err := detectPgpool(expect.Context(t), plainConn{conn.PgConn()})
-	if err != nil || got != (pgpool{found: true}) {
+	got, err := pgserver.DetectPgpool(expect.Context(t), pgserver.Plain(conn.PgConn()))
+	if err != nil || got != (pgserver.Pgpool{Found: true}) {
 		t.Errorf("got %+v, %v, want a Pgpool that keeps its primary", got, err)
 	}
 }
@@ -227,9 +229,9 @@ func TestPgpool_SessionChecks_FollowTheLocks_Long(t *testing.T) {
 	servers, ctx := startReplicated(t), expect.Context(t)
 	for _, setting := range []string{"", "write_function_list = 'nextval,pg_advisory_lock'"} {
 		s := expect.Take(t, storeOn(t, servers.pgpool(t, readsOnStandby, setting), Options{}), "n"+setting).Data.(*claimState).s
-		_, err := s.rows(ctx, opStatements[opLeaveShared].one, "1")
+		_, err := s.Rows(ctx, opStatements[opLeaveShared].one, "1")
 		must(t, err)
-		_, err = s.rows(ctx, ping, idleTimeoutSetting, millis(s.ttl))
+		_, err = s.Rows(ctx, pgsession.SetTimeout, idleTimeoutSetting, s.TTL)
 		must(t, err)
 	}
 }
@@ -250,15 +252,15 @@ func TestDetectPgpool_OrdinaryUse_LogsNoError(t *testing.T) {
 	must(t, breakHolder(t, pooler, pooler))
 }
 
-// fakePgpool is a querier behind a Pgpool-II, on whose primary a broken session still exists.
+// fakePgpool is a Querier behind a Pgpool-II, on whose primary a broken session still exists.
 type fakePgpool struct {
 	primaryFlag, standbyFlag string
 	terminated               bool
 }
 
-func (*fakePgpool) localAddr() net.Addr { return nil }
+func (*fakePgpool) LocalAddr() net.Addr { return nil }
 
-func (p *fakePgpool) query(_ context.Context, sql string) (rows [][]string, _ error) {
+func (p *fakePgpool) Query(_ context.Context, sql string) (rows [][]string, _ error) {
 	switch {
 	case strings.Contains(sql, "pg_terminate_backend"):
 		p.terminated = true
@@ -277,7 +279,7 @@ func TestTerminate_PgpoolWouldFailOver_SparesTheBackend(t *testing.T) {
 	for _, primary := range []string{detached, kept} {
 		for _, standby := range []string{detached, kept} {
 			proxy := &fakePgpool{primaryFlag: primary, standbyFlag: standby}
-			_, err := (&termination{dead: new(session)}).tryOn(t.Context(), proxy)
+			_, err := (&termination{dead: &session{Session: new(pgsession.Session)}}).tryOn(t.Context(), proxy)
 			must(t, err)
 			if want := primary == kept; proxy.terminated != want {
 				t.Errorf("got %+v, want terminated: %v", *proxy, want)

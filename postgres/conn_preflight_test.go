@@ -14,6 +14,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgserver"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // The functions come from the statements, so one that the preflight omits fails this test.
@@ -22,9 +24,12 @@ func TestOpenNamesRevokedFunctions(t *testing.T) {
 	s := own(t)
 	admin, url := poolOf(t, s.URL()), strings.Replace(s.URL(), "postgres@", "app@", 1)
 	execAll(t, admin, "CREATE ROLE app LOGIN")
-	texts := []string{timeline, holders.sql, holderIDs.sql, reserveEntries.sql, becomeFirst.sql, exclusiveMode.block.sql, sharedMode.block.sql, sharedMode.take.sql, takeFenced.sql, findBackend, terminateSQL(1)}
-	for _, op := range opStatements {
-		texts = append(texts, op.many.sql)
+	texts := []string{"pg_walfile_name(pg_current_wal_lsn())", findBackend, pgserver.TerminateSQL(1)}
+	for _, st := range []*pgsession.Statement{holders, holderIDs, reserveEntries, becomeFirst, exclusiveMode.block, sharedMode.block, sharedMode.take, takeFenced} {
+		texts = append(texts, fmt.Sprint(st))
+	}
+	for _, op := range opStatements[:opTryVerified] {
+		texts = append(texts, fmt.Sprint(op.many))
 	}
 	rows, err := admin.Query(t.Context(), "SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc WHERE proname = ANY ($1) GROUP BY proname",
 		regexp.MustCompile(`pg_\w+`).FindAllString(strings.Join(texts, " "), -1))
@@ -51,14 +56,6 @@ func TestOpenNamesRevokedFunctions(t *testing.T) {
 
 func TestLookAlikesAreRefused(t *testing.T) {
 	t.Parallel()
-	for product, status := range map[string]map[string]string{
-		"CockroachDB": {"server_version": "13.0.0", "crdb_version": "CockroachDB CCL v24.1.0"},
-		"YugabyteDB":  {"server_version": "15.2-YB-2.25.0.0-b0"},
-	} {
-		if err := checkProduct(func(name string) string { return status[name] }); !errors.Is(err, lock.ErrUnsupported) || !strings.Contains(err.Error(), product) {
-			t.Errorf("%s: %v", product, err)
-		}
-	}
 	for body, cause := range map[string]string{"NULL": "shows no lock", "RAISE 'not implemented' USING ERRCODE = '0A000'": "not implemented"} {
 		url := databaseFor(t).URL()
 		execAll(t, poolOf(t, url), "CREATE FUNCTION public.pg_advisory_lock(int, int) RETURNS void LANGUAGE plpgsql AS $$ BEGIN "+body+"; END $$")

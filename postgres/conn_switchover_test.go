@@ -280,14 +280,3 @@ func TestHangingBeforeConnect_Long(t *testing.T) {
 	must(t, h.Release(t.Context()))
 	must(t, l.Close())
 }
-
-func TestSwitchover_SeveralSessions_EndsAllOnTheFormerServer(t *testing.T) {
-	sessions := []*session{offlineSession(t), offlineSession(t), offlineSession(t)}
-	sessions[1].server = "current"
-	stopUnlessOn("current", sessions)
-	for i, want := range []error{errMoved, nil, errMoved} {
-		if err := sessions[i].err(); !errors.Is(err, want) {
-			t.Errorf("session %d: got %v, want %v", i, err, want)
-		}
-	}
-}

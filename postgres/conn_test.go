@@ -18,6 +18,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // A pooler that shares server connections is detected whatever other clients do, and the
@@ -106,24 +107,25 @@ func TestStatementsElsewhereDoNothing(t *testing.T) {
 		"queue":             func(s *session, _ *claimState) error { return attemptOn(t, s, false).quickStep() },
 		"queue quietly":     func(s *session, _ *claimState) error { return attemptOn(t, s, false).step(timeout{limit: slice}) },
 		"queue for a token": func(s *session, _ *claimState) error { return attemptOn(t, s, true).quickStep() },
-		"ping":              func(s *session, _ *claimState) error { return s.ping(t.Context()) },
+		"ping":              func(s *session, _ *claimState) error { return s.Ping(t.Context()) },
 		"ping that the server does not know": func(s *session, _ *claimState) error {
-			must(t, s.enter(t.Context()))
-			s.prepared[ping.name] = true
-			s.leave()
-			return s.ping(t.Context())
+			_, err := s.Rows(t.Context(), pgsession.Unguarded("il_ping", "SELECT 1"))
+			must(t, err)
+			_, err = s.Query(t.Context(), "DEALLOCATE il_ping")
+			must(t, err)
+			return s.Ping(t.Context())
 		},
 	} {
 		st := storeOn(t, s.URL(), Options{})
 		w, err := st.pool.enter(t.Context(), time.Minute)
 		must(t, err)
-		_, err = w.value(t.Context(), &statement{"test_other", "SELECT set_config('interlock.session', 'another', false)"})
+		_, err = w.value(t.Context(), pgsession.Unguarded("test_other", "SELECT set_config('interlock.session', 'another', false)"))
 		must(t, err)
 		h := newClaimState(w, &driver.Claim{Name: "n", Queue: true, Lost: func(error) {}})
 		if err := ask(w, h); !errors.Is(err, lock.ErrUnsupported) {
-			t.Errorf("%s: %v, want %v", what, err, errPooler)
+			t.Errorf("%s: %v, want ErrUnsupported", what, err)
 		}
-		if w.err() == nil {
+		if w.Err() == nil {
 			t.Errorf("%s: the session goes on", what)
 		}
 		pids, err := locked(t.Context(), admin, "n")
@@ -198,18 +200,6 @@ func TestConnectTimeout_Long(t *testing.T) {
 	must(t, l.Close())
 }
 
-func TestConfigure_SessionOfAnotherLocker_IsRefused(t *testing.T) {
-	t.Parallel()
-	ctx := expect.Context(t)
-	s, err := storeOn(t, databaseFor(t).URL(), Options{}).dialSession(ctx, time.Minute, "")
-	must(t, err)
-	defer s.pg.Close(ctx)
-	s.mark = "second"
-	if err := s.configure(ctx); !errors.Is(err, errPooler) {
-		t.Errorf("got %v, want %v", err, errPooler)
-	}
-}
-
 func TestConnect_BeforeTheFirstPing_TimeoutIsTheTTL(t *testing.T) {
 	t.Parallel()
 	s := sessionOn(t, databaseFor(t).URL())
@@ -218,21 +208,6 @@ func TestConnect_BeforeTheFirstPing_TimeoutIsTheTTL(t *testing.T) {
 	}
 	if got := s.setting(t, idleTimeoutSetting); got != "1min" {
 		t.Errorf("got %s, want 1min", got)
-	}
-}
-
-// The function imitates a pooler that resets the session after each transaction.
-func TestProbePooler_LockIsFreedEarly_IsRefused(t *testing.T) {
-	t.Parallel()
-	ctx := expect.Context(t)
-	url := databaseFor(t).URL() + "&search_path=public,pg_catalog"
-	execAll(t, poolOf(t, url), "CREATE FUNCTION pg_advisory_lock(bigint) RETURNS void LANGUAGE sql AS 'SELECT pg_advisory_xact_lock($1)'")
-	st := storeOn(t, url, Options{})
-	s, err := st.dialSession(ctx, time.Minute, "")
-	must(t, err)
-	defer s.pg.Close(ctx)
-	if _, _, err := st.probePooler(ctx, s); !errors.Is(err, errPooler) {
-		t.Errorf("got %v, want %v", err, errPooler)
 	}
 }
 

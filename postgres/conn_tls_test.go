@@ -16,6 +16,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // encrypt has the server take TLS.
@@ -66,8 +67,8 @@ func TestTLS(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), slice/4)
 	defer cancel()
-	_, _ = on.value(ctx, &statement{"test_sleep", "SELECT pg_sleep(0.4)"})
+	_, _ = on.value(ctx, pgsession.Unguarded("test_sleep", "SELECT pg_sleep(0.4)"))
 	must(t, holder.Renew(t.Context())) // a session whose answer was left goes on
 	terminate(t, admin, "n")
-	within(t, 15*time.Second, "the end of a session that rests is seen", func() bool { return holder.Data.(*claimState).s.err() != nil })
+	within(t, 15*time.Second, "the end of a session that rests is seen", func() bool { return holder.Data.(*claimState).s.Err() != nil })
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"strings"
 	"sync"
@@ -13,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock"
@@ -21,6 +18,8 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 var must, within, acquireInBackground, next = expect.OK, expect.Within, expect.InBackground, expect.Next
@@ -127,10 +126,10 @@ func lockerOn(t testing.TB, url string, o Options, opts ...lock.SetupOption) loc
 // locked lists the sessions that have a name's lock or wait for it, the holder
 // first.
 func locked(ctx context.Context, p *pgxpool.Pool, name string) (pids []int32, err error) {
-	key := lockKey(defaultPrefix, name)
+	key := pgkeys.Lock(defaultPrefix, name)
 	has := isLock("$1")
 	waits := strings.ReplaceAll(has+" OR "+isLock("$2"), "l.granted", "true")
-	rows, err := p.Query(ctx, "SELECT l.pid FROM pg_locks l WHERE "+waits+" GROUP BY l.pid ORDER BY bool_or("+has+") DESC", key, queueKey(key))
+	rows, err := p.Query(ctx, "SELECT l.pid FROM pg_locks l WHERE "+waits+" GROUP BY l.pid ORDER BY bool_or("+has+") DESC", key, pgkeys.Queue(key))
 	if err != nil {
 		return nil, err
 	}
@@ -147,36 +146,23 @@ func locked(ctx context.Context, p *pgxpool.Pool, name string) (pids []int32, er
 
 // isLock returns the condition for a granted advisory lock in pg_locks.
 func isLock(number string) string {
-	return "l.locktype = 'advisory' AND l.granted AND " + matchesKey(number) + " AND l.database = " + thisDatabase
+	return "l.locktype = 'advisory' AND l.granted AND " + pgkeys.MatchSQL(number) + " AND l.database = " + pgconnect.ThisDatabase
 }
 
 // attemptOn returns an attempt for the lock "n" that is the session's sender.
 func attemptOn(t testing.TB, s *session, fenced bool) *attempt {
 	t.Helper()
-	must(t, s.enter(t.Context()))
-	w := &waiter{st: s.st, request: request{key: lockKey(defaultPrefix, "n"), ttl: s.ttl, fenced: fenced}}
+	must(t, s.Enter(t.Context()))
+	w := &waiter{st: s.st, request: request{key: pgkeys.Lock(defaultPrefix, "n"), ttl: s.TTL, fenced: fenced}}
 	a := &attempt{waiter: w, s: s, seen: new(holderHistory)}
 	a.begin()
 	return a
 }
 
 func (s *session) countBlocked() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
 	return len(s.blocked)
-}
-
-// offlineSession returns a session without a server. Its requests are never answered.
-func offlineSession(t testing.TB) *session {
-	conn, _ := net.Pipe()
-	noServer := pgconnect.New(func(context.Context) (*pgconn.Config, error) { return nil, errClosed })
-	s := &session{
-		st: &store{o: Options{Prefix: defaultPrefix}, life: t.Context(), connector: noServer}, ttl: time.Minute, confirmed: driver.Now(),
-		conn: conn, writer: io.Discard, locks: make(map[int64]*claimState),
-		sender: make(chan struct{}, 1), done: make(chan struct{}), terminated: make(chan struct{}), lingering: make(chan struct{}),
-	}
-	s.out = s.newExchange()
-	return s
 }
 
 // holderOn records that an offline session holds the lock "n", and returns the holder.
@@ -188,7 +174,7 @@ func holderOn(s *session, others int) *claimState {
 
 // waiterFor returns a waiter that is not running, with n writers of the lock "n".
 func waiterFor(s *session, n int) *waiter {
-	c := driver.Claim{Name: "n", TTL: s.ttl, Lost: func(error) {}}
+	c := driver.Claim{Name: "n", TTL: s.TTL, Lost: func(error) {}}
 	w := &waiter{st: s.st, request: s.st.requestOf(&c), done: make(chan struct{})}
 	for range n {
 		w.entries = append(w.entries, &waitEntry{w: w, claim: c})
@@ -203,3 +189,14 @@ func sessionOn(t testing.TB, url string) *session {
 	must(t, err)
 	return s
 }
+
+// value returns the first row of a statement, if there is one.
+func (s *session) value(ctx context.Context, st *pgsession.Statement, params ...any) (string, error) {
+	rows, err := s.Rows(ctx, st, params...)
+	if len(rows) == 0 {
+		return "", err
+	}
+	return rows[0], err
+}
+
+const idleTimeoutSetting = "idle_session_timeout"

@@ -2,26 +2,38 @@ package postgres
 
 import (
 	"context"
-	"encoding/binary"
-	"slices"
 	"strconv"
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/contract"
-	"github.com/interlock-go/lock/internal/storekit/label"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
-// A leader's session shows its [label] in pg_locks, which every user may read: as a shared
+// A leader's session shows its label in pg_locks, which every user may read: as a shared
 // advisory lock of two numbers for every four bytes. application_name would not do: it has 63
 // bytes of ASCII, belongs to the user, and all locks of the session share it.
+
+const (
+	labelPair = "((n >> 32)::int, (n << 32 >> 32)::int)"
+
+	// labelRoom is how many more entries labels may take. They may fill a quarter of the table, but
+	// add nothing once the table is half full.
+	labelRoom = "(SELECT least(size / 4 - labels, size / 2 - used) FROM " + tableUsage + ")"
+
+	// maxLabelBatch limits the numbers in one statement. Sessions that publish at the same moment all
+	// see the same free space, so each may exceed labelRoom by this many entries.
+	maxLabelBatch = 2 * pgkeys.MaxLabel
+)
 
 var (
 	// lockLabel locks the numbers $2 of as many whole labels as fit into the lock table, and returns how
 	// many numbers it has locked. $3 lists the position in $2 at which each label ends.
-	lockLabel = &statement{"il_label", lockLabelSQL("(SELECT max(e) FROM unnest($3::int[]) AS e WHERE e <= " + labelRoom + ")")}
+	lockLabel = pgsession.Guarded("il_label", lockLabelSQL("(SELECT max(e) FROM unnest($3::int[]) AS e WHERE e <= "+labelRoom+")"))
 
 	// unlockLabel unlocks the numbers $1. It returns no rows.
-	unlockLabel = &statement{"il_unlabel", "SELECT 1 FROM unnest($1::bigint[]) AS n WHERE pg_advisory_unlock_shared" + labelPair + " IS NULL"}
+	unlockLabel = pgsession.Unguarded("il_unlabel", "SELECT 1 FROM unnest($1::bigint[]) AS n WHERE pg_advisory_unlock_shared"+labelPair+" IS NULL")
 )
 
 // lockLabelSQL returns a statement that locks the first count numbers of $2, and returns how many it has locked.
@@ -30,53 +42,7 @@ var (
 // function is revoked. Otherwise unlockLabel would fail during a release, which ends the session.
 func lockLabelSQL(count string) string {
 	return "SELECT (SELECT count(CASE WHEN n IS NULL THEN pg_advisory_unlock_shared" + labelPair +
-		" ELSE pg_try_advisory_lock_shared" + labelPair + " END) FROM unnest(($2::bigint[])[1:" + count + "]) AS n)" + sessionGuard
-}
-
-const (
-	labelPair = "((n >> 32)::int, (n << 32 >> 32)::int)"
-	// From its highest bit, a label number contains the lock's tag, a 7-bit index and four bytes of the label.
-	labelTagShift = 39
-	labelIndexes  = 1 << (labelTagShift - 32)
-	// maxLabelBatch limits the numbers in one statement. Sessions that publish at the same moment all
-	// see the same free space, so each may exceed labelRoom by this many entries.
-	maxLabelBatch = 2 * labelIndexes
-)
-
-const _ uint = 4*labelIndexes - label.MaxLen // the longest label fits
-
-// labelTag returns the high bits that all label numbers of a lock share. It is negative, unlike liveness
-// keys and the numbers that other programs usually choose.
-func labelTag(key int64) int64 {
-	return (deriveKey("interlock label\x00", key) | -1<<63) >> labelTagShift
-}
-
-// labelNumbers encodes a claim's label as keys of advisory locks.
-func labelNumbers(key int64, c *driver.Claim) (numbers []int64) {
-	for chunk := range slices.Chunk(label.Encode(strconv.FormatInt(key, 10), c), 4) {
-		var data [4]byte
-		copy(data[:], chunk)
-		index := int64(len(numbers))
-		numbers = append(numbers, labelTag(key)<<labelTagShift|index<<32|int64(binary.BigEndian.Uint32(data[:])))
-	}
-	return numbers
-}
-
-// decodeLabel completes the entry of a lock from the label numbers of its session.
-func decodeLabel(key int64, numbers []int64, e *driver.Entry) {
-	if len(numbers) == 0 {
-		return
-	}
-	var b [4 * labelIndexes]byte
-	tag := labelTag(key)
-	for _, n := range numbers {
-		if n>>labelTagShift == tag {
-			index := n >> 32 & (labelIndexes - 1)
-			binary.BigEndian.PutUint32(b[4*index:], uint32(n))
-		}
-	}
-	label.Decode(strconv.FormatInt(key, 10), b[:], e)
-	e.HeldFor = stampedHeldFor(key, numbers)
+		" ELSE pg_try_advisory_lock_shared" + labelPair + " END) FROM unnest(($2::bigint[])[1:" + count + "]) AS n)"
 }
 
 // publishLabels shows the labels of the granted claims that ask for one. A failure does not affect
@@ -94,9 +60,24 @@ func (s *session) publishLabels(ctx context.Context, claims []*driver.Claim) {
 func (s *session) sendLabels(ctx context.Context, labels map[*claimState][]int64, entries int) bool {
 	var sent []*claimState
 	var numbers, ends []int64
-	write := func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+	var locked int
+	onReply := func(r *pgsession.Reply) {
+		locked, _ = strconv.Atoi(r.ValueOf(lockLabel)) // there is no row after an error
+		s.Mu.Lock()
+		defer s.Mu.Unlock()
+		for i, cs := range sent {
+			switch {
+			case errclass.UnusableInPostgres(r.Err): // a retry would fail too
+				cs.label = nil
+			case r.Err == nil && ends[i] > int64(locked): // the label did not fit
+				cs.published = false
+				cs.label = nil
+			}
+		}
+	}
+	err := s.Submit(ctx, entries+len(labels), func() func(*pgsession.Reply) {
+		s.Mu.Lock()
+		defer s.Mu.Unlock()
 		for cs, own := range labels {
 			if cs.needsLabel() {
 				cs.published = true
@@ -106,33 +87,19 @@ func (s *session) sendLabels(ctx context.Context, labels map[*claimState][]int64
 				ends = append(ends, int64(len(numbers)))
 			}
 		}
-		if len(sent) > 0 {
-			s.write(lockLabel, array(numbers...), array(ends...))
+		if len(sent) == 0 {
+			return nil
 		}
-		return len(sent) > 0
-	}
-	var locked int
-	err := s.submit(ctx, (entries+len(labels))*numberSize, write, func(s *session, x *exchange) {
-		locked, _ = strconv.Atoi(x.valueOf(lockLabel)) // there is no row after an error
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for i, cs := range sent {
-			switch {
-			case isUnusable(x.err): // a retry would fail too
-				cs.label = nil
-			case x.err == nil && ends[i] > int64(locked): // the label did not fit
-				cs.published = false
-				cs.label = nil
-			}
-		}
+		s.Write(lockLabel, numbers, ends)
+		return onReply
 	})
 	return err == nil && locked == len(numbers)
 }
 
 // unpublishedLabels returns the next batch of labels to publish, and how many lock table entries it needs.
 func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimState][]int64, entries int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
 	for _, c := range claims {
 		wantsLabel := c.Publish && c.Others == 0
 		holds := c.Op != driver.Free && c.State == driver.Granted
@@ -140,7 +107,7 @@ func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimSt
 			continue
 		}
 		if cs := c.Data.(*claimState); cs.needsLabel() {
-			numbers := labelNumbers(cs.key, c)
+			numbers := pgkeys.Label(cs.key, c)
 			if entries+len(numbers) > maxLabelBatch {
 				break
 			}
@@ -154,20 +121,20 @@ func (s *session) unpublishedLabels(claims []*driver.Claim) (labels map[*claimSt
 	return labels, entries
 }
 
-// needsLabel reports whether the claim holds its lock and has not published a label. s.mu is held.
+// needsLabel reports whether the claim holds its lock and has not published a label. s.Mu is held.
 func (cs *claimState) needsLabel() bool { return cs.phase == claimHeld && !cs.published }
 
 var _ contract.LabelReporter = (*claimState)(nil)
 
 // IsLabelMissing implements [contract.LabelReporter].
 func (cs *claimState) IsLabelMissing(c *driver.Claim) bool {
-	cs.s.mu.Lock()
-	defer cs.s.mu.Unlock()
+	cs.s.Mu.Lock()
+	defer cs.s.Mu.Unlock()
 	return c.Publish && cs.phase == claimHeld && cs.label == nil
 }
 
 // writeUnlockLabels writes the statement that removes the labels and stamps of states. It must follow their
-// unlock statements, so that Inspect never sees a resigning leader without its label. s.mu is held.
+// unlock statements, so that Inspect never sees a resigning leader without its label. s.Mu is held.
 func (s *session) writeUnlockLabels(states []*claimState) {
 	var numbers []int64
 	for _, cs := range states {
@@ -177,6 +144,6 @@ func (s *session) writeUnlockLabels(states []*claimState) {
 		}
 	}
 	if len(numbers) > 0 {
-		s.write(unlockLabel, array(numbers...))
+		s.Write(unlockLabel, numbers)
 	}
 }

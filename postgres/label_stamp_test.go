@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 // notStamp ends a condition on pg_locks, so that a count does not depend on the age of the locks.
-var notStamp = " AND NOT (" + isStamp + ")"
+var notStamp = " AND NOT (" + pgkeys.IsStampSQL + ")"
 
 func TestStamp_ManyOldLocks_FillASixteenthUntilReleased(t *testing.T) {
 	t.Parallel()
@@ -16,7 +17,7 @@ func TestStamp_ManyOldLocks_FillASixteenthUntilReleased(t *testing.T) {
 	server := own(t, "max_locks_per_transaction=10", "max_connections=40")
 	admin, st := poolOf(t, server.URL()), storeOn(t, server.URL(), Options{})
 	stamps := func() (n int) {
-		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND "+isStamp).Scan(&n))
+		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND "+pgkeys.IsStampSQL).Scan(&n))
 		return n
 	}
 	claims := batchOf(st, 2*room, func(*driver.Claim) {})

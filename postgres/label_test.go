@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/leader"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 // campaign runs a candidate. elected gets the Handle of its term, which lasts until resign.
@@ -56,7 +57,7 @@ func TestLabel_Elections(t *testing.T) {
 	follower := lockerOn(t, strings.Replace(server.URL(), "//postgres@", "//follower@", 1), Options{})
 	labelLocks := func(t *testing.T) (n int) {
 		t.Helper()
-		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+isLabel+notStamp).Scan(&n))
+		must(t, admin.QueryRow(t.Context(), "SELECT count(*) FROM pg_locks l WHERE locktype = 'advisory' AND "+pgkeys.IsLabelSQL+notStamp).Scan(&n))
 		return n
 	}
 
@@ -121,11 +122,4 @@ func TestLabel_Elections(t *testing.T) {
 		resign()
 		must(t, ordinary.Confirm(t.Context()))
 	})
-}
-
-// Other versions read these numbers: see docs/internals/format.md.
-func TestLabelTag_Format(t *testing.T) {
-	if got := int32(labelTag(42) << labelTagShift >> 32); got != -860109952 {
-		t.Errorf("the first number of lock 42's label is %d", got)
-	}
 }

@@ -11,10 +11,10 @@ import (
 // of its own, so the session is renewed, and the engine releases again later.
 func (s *session) keepForMinHold(ctx context.Context, kept []*driver.Claim) {
 	s.renew(ctx, kept)
-	if s.err() != nil {
+	if s.Err() != nil {
 		s.failClaims(ctx, kept) // after Gone, Free is not called again
 	}
 	for _, c := range kept {
-		c.Left = max(s.ttl-s.age(), time.Millisecond)
+		c.Left = max(s.TTL-s.age(), time.Millisecond)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgerr"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // A server's process frees its liveness key before its other locks, and may be descheduled in
@@ -17,11 +19,11 @@ func TestRelease_BrokenSessionIsConfirmedOnlyOnceItsLockIsFree(t *testing.T) {
 	st := storeOn(t, url, Options{})
 	holder := expect.Take(t, st, "n")
 	s := holder.Data.(*claimState).s
-	_, err := s.value(t.Context(), &statement{"test_exit", fmt.Sprintf("SELECT pg_advisory_unlock(%d, %d)", s.livenessKey>>31, s.livenessKey&(1<<31-1))})
+	_, err := s.value(t.Context(), pgsession.Unguarded("test_exit", fmt.Sprintf("SELECT pg_advisory_unlock(%d, %d)", s.LivenessKey>>31, s.LivenessKey&(1<<31-1))))
 	must(t, err)
 	finishExit := proxy.Overtake()
 	defer finishExit()
-	s.stop(errTimeout)
+	s.Stop(pgerr.ErrTimeout)
 	select {
 	case <-s.terminated:
 		if pids, err := locked(t.Context(), poolOf(t, db.URL()), "n"); err != nil || len(pids) > 0 {

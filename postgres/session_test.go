@@ -18,6 +18,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgerr"
 )
 
 // The time to detect a silent connection does not depend on the TTL.
@@ -93,7 +94,7 @@ func TestTransactionsInDeadlock(t *testing.T) {
 	}
 	began, found := time.Now(), 0
 	for range txs {
-		if err := <-ended; isCode(err, "40P01") {
+		if err := <-ended; pgerr.HasCode(err, "40P01") {
 			found++
 		} else if err != nil {
 			t.Errorf("a transaction in a deadlock, after %v: %v", time.Since(began), err)
@@ -140,7 +141,7 @@ func TestHoldersAreToldBeforeTheirSessionIsClosed(t *testing.T) {
 	c.Lost = func(error) { told.Store(true) }
 	must(t, c.Take(t.Context()))
 	held.Store(true)
-	c.Data.(*claimState).s.stop(errTimeout)
+	c.Data.(*claimState).s.Stop(pgerr.ErrTimeout)
 	_ = c.Free(t.Context())
 }
 
@@ -160,7 +161,7 @@ func TestKeepAlivesOutlastTheTTL(t *testing.T) {
 		if ends := time.Duration(n[0]+n[1]*n[2]) * time.Second; ends < ttl {
 			t.Errorf("with a TTL of %v the server ends a silent connection after %v", ttl, ends)
 		}
-		s.end(errClosed)
+		s.Close()
 	}
 }
 
@@ -235,7 +236,7 @@ func TestStop_SeveralReaders_TellsEach(t *testing.T) {
 	for range 3 {
 		holderOn(s, driver.Any).lost = func(error) { told++ }
 	}
-	s.stopAs(endedByServer, errClosed)
+	s.Stop(errBackendGone)
 	if told != 3 {
 		t.Errorf("%d of 3 readers were told of their loss", told)
 	}
@@ -249,7 +250,7 @@ func TestClose_WaitersSessionHoldsALock_StaysOpen(t *testing.T) {
 	s.role = roleGranted
 	st.pool.mu.Unlock()
 	st.pool.close()
-	if err := s.err(); err != nil {
+	if err := s.Err(); err != nil {
 		t.Errorf("the lock was freed while its work may run: %v", err)
 	}
 }

@@ -11,12 +11,9 @@ import (
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/leasetable"
-	"github.com/interlock-go/lock/postgres/internal/pgconnect"
+	"github.com/interlock-go/lock/postgres/internal/pgtable"
 	"github.com/interlock-go/lock/sqltable"
 )
-
-// tableConns is the most connections of a table store. Statements share them in batches.
-const tableConns = 4
 
 // NewTable returns a Locker that keeps its locks in a table of pool's database, as package
 // [sqltable] describes. It works behind any pooler. It takes no connection from the pool,
@@ -35,18 +32,9 @@ func NewTableBackend(ctx context.Context, pool *pgxpool.Pool, o sqltable.Options
 	if ctx == nil || pool == nil {
 		return nil, fmt.Errorf("postgres: %w: nil context or pool", lock.ErrInvalid)
 	}
-	s, err := leasetable.Open(ctx, tableSource(ctx, pool.Config()), leasetable.Postgres, leasetable.Options(o))
+	s, err := pgtable.Open(ctx, pool.Config(), leasetable.Options(o))
 	if err != nil {
 		return nil, fmt.Errorf("postgres: %w", connhint.ForClient(err))
 	}
 	return s, nil
-}
-
-func tableSource(ctx context.Context, config *pgxpool.Config) leasetable.Source {
-	source := pgconnect.TableSource(config, tableConns)
-	source.OpenError = func(err error) error { return classifyOpenError(classifyConnectError(ctx, err)) }
-	if pgconnect.ListsSeveral(&config.ConnConfig.Config) {
-		source.Watch = func(ctx context.Context, s *leasetable.Store) { watchTable(ctx, config, s) }
-	}
-	return source
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/sqltx"
+	"github.com/interlock-go/lock/postgres/internal/pgerr"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 // InTx takes the lock of that name for the rest of a transaction, and waits for it until ctx
@@ -65,7 +67,7 @@ func inTx(ctx context.Context, tx txConn, prefix, name string) error {
 	if name == "" || len(name) > lock.MaxNameLen {
 		return fmt.Errorf("postgres: %w: name has %d bytes, must have 1 to %d", lock.ErrInvalid, len(name), lock.MaxNameLen)
 	}
-	if err := lockInTx(ctx, tx, lockKey(o.Prefix, name), name); err != nil {
+	if err := lockInTx(ctx, tx, pgkeys.Lock(o.Prefix, name), name); err != nil {
 		return fmt.Errorf("postgres: lock %q in a transaction: %w", name, sqltx.Explain(ctx, err))
 	}
 	return nil
@@ -99,11 +101,11 @@ const txBlock = "SELECT pg_advisory_xact_lock(current_setting('interlock.key')::
 var txConfirm = "SELECT WHERE CASE WHEN pg_is_in_recovery() THEN false WHEN pg_try_advisory_xact_lock(($1)::bigint) THEN " + sleepLockDelay("$2::text", "$3") + " IS NOT NULL END"
 
 func lockInTx(ctx context.Context, tx txConn, key int64, name string) error {
-	switch outcome, err := tx.exec(ctx, txSQL(txTry, queueKey(key), key)); {
+	switch outcome, err := tx.exec(ctx, txSQL(txTry, pgkeys.Queue(key), key)); {
 	case err != nil, outcome == txLocked:
 		return err
 	case outcome == txOnStandby:
-		return fmt.Errorf("%w: %w", lock.ErrUnsupported, errReplica)
+		return fmt.Errorf("%w: %w", lock.ErrUnsupported, pgerr.ErrStandby)
 	case outcome == txIsolated:
 		return fmt.Errorf("%w: a REPEATABLE READ or SERIALIZABLE transaction would not see what the last holder wrote; use READ COMMITTED", lock.ErrInvalid)
 	case outcome == txFirst, outcome == txBehind:
@@ -130,7 +132,7 @@ func (w *txWaiter) step(ctx context.Context, first bool) (acquired bool, err err
 	if !w.seen.looked {
 		t.align = 0 // a short wait needs no second slice
 	}
-	wanted := queueKey(w.key)
+	wanted := pgkeys.Queue(w.key)
 	var livenessKeys []int64
 	var delay time.Duration
 	if first {
@@ -151,8 +153,8 @@ func (w *txWaiter) step(ctx context.Context, first bool) (acquired bool, err err
 		txSQL("SELECT set_config('lock_timeout', current_setting('interlock.lock_timeout'), true)"),
 		txSQL("RELEASE SAVEPOINT interlock"),
 		txSQL(txConfirm, wanted, array(livenessKeys...), delay.Milliseconds()))
-	noPLpgSQL := w.blockSQL != txBlock && isCode(err, insufficientPrivilege, undefinedObject)
-	if noPLpgSQL || isCode(err, lockNotAvailable) {
+	noPLpgSQL := w.blockSQL != txBlock && pgerr.HasCode(err, pgerr.InsufficientPrivilege, pgerr.UndefinedObject)
+	if noPLpgSQL || pgerr.HasCode(err, pgerr.LockNotAvailable) {
 		w.blockSQL = txBlock
 		_, err = w.tx.exec(ctx, txSQL("ROLLBACK TO SAVEPOINT interlock"), txSQL("RELEASE SAVEPOINT interlock"))
 		return false, err
@@ -166,7 +168,7 @@ func waitInTx(ctx context.Context, tx txConn, key int64, name string, first bool
 	began := driver.Now()
 	w := txWaiter{
 		tx: tx, key: key, seen: holderHistory{began: began},
-		blockSQL: exclusiveMode.blockQuietly.sql, deadlockCheck: began.Add(time.Second),
+		blockSQL: blockQuietlySQL(""), deadlockCheck: began.Add(time.Second),
 	}
 	for {
 		acquired, err := w.step(ctx, first)
@@ -180,7 +182,7 @@ func waitInTx(ctx context.Context, tx txConn, key int64, name string, first bool
 			return fmt.Errorf("%w: %w", ctx.Err(), &lock.HeldError{Name: name})
 		}
 		if !acquired || w.seen.looked {
-			rows, err := tx.column(ctx, holders.sql, array(key))
+			rows, err := tx.column(ctx, holdersSQL, array(key))
 			if err != nil {
 				return err
 			}

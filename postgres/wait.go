@@ -9,6 +9,8 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // localWait is how long a waiter waits for a holder in the same Locker, whose session
@@ -56,7 +58,7 @@ type waitEntry struct {
 }
 
 func (st *store) requestOf(c *driver.Claim) request {
-	return request{key: lockKey(st.o.Prefix, c.Name), ttl: c.TTL, shared: c.Others > 0, fenced: c.Fenced}
+	return request{key: pgkeys.Lock(st.o.Prefix, c.Name), ttl: c.TTL, shared: c.Others > 0, fenced: c.Fenced}
 }
 
 // Wait implements [driver.Waiter].
@@ -84,7 +86,7 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 	e.resolve(c)
 	if cs, granted := c.Data.(*claimState); granted {
 		cs.answer(c, nil)
-		st.standby.awaitTokens(ctx, []*driver.Claim{c})
+		awaitStandby(ctx, []*driver.Claim{c})
 		cs.s.publishLabels(ctx, []*driver.Claim{c})
 	}
 	if c.State != driver.Granted {
@@ -126,7 +128,7 @@ func (e *waitEntry) resolve(c *driver.Claim) bool {
 		c.Answer = driver.Answer{State: driver.Gone}
 		w.entries = slices.DeleteFunc(w.entries, func(other *waitEntry) bool { return other == e })
 		if len(w.entries) == 0 {
-			c.Answer = driver.Answer{Err: errUnanswered} // until the waiter has left the queue
+			c.Answer = driver.Answer{Err: pgsession.ErrUnanswered} // until the waiter has left the queue
 			select {
 			case w.vacated <- struct{}{}:
 			default:
@@ -204,7 +206,7 @@ func (w *waiter) tryOnce() bool {
 	}
 	cs := &claimState{s: s, key: w.key, shared: w.shared, fenced: w.fenced}
 	try := internalClaim(cs)
-	cs.queueKey = queueKey(w.key)
+	cs.queueKey = pgkeys.Queue(w.key)
 	ctx, cancel := context.WithTimeout(w.st.life, requestTimeout)
 	defer cancel()
 	s.do(ctx, []*driver.Claim{try})
@@ -241,35 +243,5 @@ func (w *waiter) finish(won *claimState) bool {
 	w.finished = true
 	w.entries = nil
 	close(w.done)
-	return true
-}
-
-// grant transfers the lock won to one writer, or to all waiting readers. It returns false if no claim
-// is left or the session has ended. waiters.mu is held.
-func (w *waiter) grant(won *claimState) bool {
-	s := won.s
-	entries := w.entries
-	if len(entries) == 0 {
-		return false
-	}
-	if !w.shared {
-		entries = entries[:1] // two names can hash to the same key
-	}
-	s.mu.Lock()
-	if s.cause != nil {
-		s.mu.Unlock()
-		return false
-	}
-	for i, e := range entries {
-		e.hold = newClaimState(s, &e.claim)
-		e.hold.waited = true
-		e.hold.uncounted = i > 0 // the server has counted the lock only once
-		e.hold.token = won.token
-		e.hold.standby = won.standby
-		e.hold.setPhase(claimHeld)
-	}
-	won.setPhase(claimGone)
-	s.mu.Unlock()
-	w.st.pool.join(s, len(entries)-1)
 	return true
 }

@@ -1,87 +1,19 @@
 package postgres
 
 import (
-	"context"
+	"math/bits"
+	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // lockDelay is how long a waiter leaves a lock unused after its holder's session has ended.
 // The server frees the lock at once, but the holder may learn of that only from its next ping.
-const lockDelay = lossDetectionTicks * maxTick
-
-// lockTable is a consistent view of some advisory locks at the server.
-type lockTable struct {
-	locks map[int64]lockState
-	alive map[int64]bool // the liveness keys of all sessions of Lockers
-}
-
-type lockState struct {
-	held, exclusive bool
-	awaited         bool          // a session blocks for the lock itself
-	livenessKeys    []int64       // of the holders that are Lockers
-	ttl             time.Duration // the longest TTL of those holders
-	heldFor         time.Duration // of the oldest holder that shows a stamp
-}
-
-// granted returns when the lock was granted, or the zero time if that is not known. state is new.
-func (state lockState) granted() time.Time {
-	if state.heldFor == 0 {
-		return time.Time{}
-	}
-	return time.Now().Add(-state.heldFor)
-}
-
-// lookUp reads the state of locks. For this the server scans its whole lock table.
-func (s *session) lookUp(ctx context.Context, keys []int64) (lockTable, error) {
-	rows, err := s.rows(ctx, holders, array(keys...))
-	if err != nil {
-		return lockTable{}, err
-	}
-	return parseLockTable(rows), nil
-}
-
-// parseLockTable parses the rows of [holders].
-func parseLockTable(rows []string) lockTable {
-	t := lockTable{locks: make(map[int64]lockState), alive: make(map[int64]bool)}
-	for _, row := range rows {
-		database, row, _ := strings.Cut(row, "|")
-		pairs, row, _ := strings.Cut(row, "|")
-		locks, row, _ := strings.Cut(row, "|")
-		stampList, application, _ := strings.Cut(row, "|")
-		var stamps []int64
-		for text := range strings.FieldsSeq(stampList) {
-			n, _ := strconv.ParseInt(text, 10, 64)
-			stamps = append(stamps, n)
-		}
-		var livenessKeys []int64
-		for pair := range strings.FieldsSeq(pairs) {
-			if livenessKey, err := strconv.ParseInt(pair, 10, 64); err == nil && isLivenessKey(database, livenessKey) {
-				livenessKeys = append(livenessKeys, livenessKey)
-				t.alive[livenessKey] = true
-			}
-		}
-		for entry := range strings.FieldsSeq(locks) {
-			key, _ := strconv.ParseInt(entry[1:], 10, 64)
-			state := t.locks[key]
-			if mode := entry[0]; mode == 'W' {
-				state.awaited = true
-			} else {
-				state.held = true
-				state.exclusive = state.exclusive || mode == 'E'
-				state.livenessKeys = append(state.livenessKeys, livenessKeys...)
-				state.ttl = max(state.ttl, ttlOfApplication(application))
-				state.heldFor = max(state.heldFor, stampedHeldFor(key, stamps))
-			}
-			t.locks[key] = state
-		}
-	}
-	return t
-}
+const lockDelay = pgsession.LossDetection
 
 // holderHistory is what a waiter has seen of a lock's holders. It distinguishes a release from the
 // end of a holder's session. Both free the lock, but only the latter requires the lock delay.
@@ -154,4 +86,72 @@ func (h *holderHistory) delay() time.Duration {
 		return 0
 	}
 	return max(lockDelay-driver.Now().Sub(h.ended), 0)
+}
+
+// sleepLockDelay returns an expression that sleeps for the lock delay if the session of one
+// of the liveness keys has ended, and else for rest milliseconds.
+func sleepLockDelay(livenessKeys, rest string) string {
+	return "pg_sleep(CASE WHEN " + anyEnded(livenessKeys) + " THEN " + millis(lockDelay) + " ELSE " + rest + "::int END / 1000::float8)"
+}
+
+// anyEnded returns a condition that is true if one of the liveness keys can be locked, which means
+// that its session has ended.
+func anyEnded(livenessKeys string) string {
+	return "EXISTS (SELECT FROM unnest(" + livenessKeys + "::bigint[]) AS sign WHERE pg_try_advisory_xact_lock_shared((sign >> 31)::int, (sign & 2147483647)::int))"
+}
+
+// newLivenessKey returns the key of a lock that a session holds for as long as it exists. The server
+// frees the locks of a closing session in the order of its lock table's 16 partitions. The liveness key
+// is in the first partition, so a waiter that acquires any other lock of that session can see that the
+// session has ended.
+func newLivenessKey(database string) int64 {
+	for {
+		if livenessKey := rand.Int64N(1 << 62); isLivenessKey(database, livenessKey) {
+			return livenessKey
+		}
+	}
+}
+
+// isLivenessKey tells liveness keys from the two-number locks of other programs, whose numbers are rarely
+// both large. A mistake costs one needless lock delay.
+func isLivenessKey(database string, livenessKey int64) bool {
+	oid, _ := strconv.ParseUint(database, 10, 32)
+	key1, key2 := uint32(livenessKey>>31), uint32(livenessKey&(1<<31-1))
+	return min(key1, key2) >= 1<<10 && freedFirst(uint32(oid), key1, key2, 2)
+}
+
+// freedFirst reports whether an advisory lock is in the first partition on every server version. arity
+// is 1 for a bigint key and 2 for a pair. The hash includes the lock tag type, which is 9 before
+// PostgreSQL 14 and 10 since.
+func freedFirst(database, key1, key2, arity uint32) bool {
+	const userLockMethod = 2
+	inFirstPartition := func(tagType uint32) bool {
+		return hashOf([4]uint32{database, key1, key2, arity | tagType<<16 | userLockMethod<<24})%16 == 0
+	}
+	return inFirstPartition(9) && inFirstPartition(10)
+}
+
+// hashOf returns the server's hash of 16 bytes (hash_bytes, which is Jenkins' lookup3).
+func hashOf(k [4]uint32) uint32 {
+	rot := bits.RotateLeft32
+	a := uint32(0x9e3779b9 + 16 + 3923095)
+	b, c := a+k[1], a+k[2]
+	a += k[0]
+
+	a, c = a-c^rot(c, 4), c+b
+	b, a = b-a^rot(a, 6), a+c
+	c, b = c-b^rot(b, 8), b+a
+	a, c = a-c^rot(c, 16), c+b
+	b, a = b-a^rot(a, 19), a+c
+	c, b = c-b^rot(b, 4), b+a
+
+	a += k[3]
+
+	c = (c ^ b) - rot(b, 14)
+	a = (a ^ c) - rot(c, 11)
+	b = (b ^ a) - rot(a, 25)
+	c = (c ^ b) - rot(b, 16)
+	a = (a ^ c) - rot(c, 4)
+	b = (b ^ a) - rot(a, 14)
+	return (c ^ b) - rot(b, 24)
 }

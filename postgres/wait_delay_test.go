@@ -16,6 +16,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 func TestWaitedLockSurvivesAStall(t *testing.T) {
@@ -137,7 +139,7 @@ func TestLockDelayCoversTheSecondInLine(t *testing.T) {
 	seesHolder(t, admin, "n")
 	second := acquireInBackground(t, openURL(t, s.URL()), "n")
 	waitsFor(t, admin, "n", 3)
-	execAll(t, admin, `SELECT pg_terminate_backend(l.pid) FROM pg_locks l WHERE `+isLock(fmt.Sprintf("(%d)", queueKey(lockKey(defaultPrefix, "n")))))
+	execAll(t, admin, `SELECT pg_terminate_backend(l.pid) FROM pg_locks l WHERE `+isLock(fmt.Sprintf("(%d)", pgkeys.Queue(pgkeys.Lock(defaultPrefix, "n")))))
 	p.Forget()
 	next(t, "the second in line", second)
 	if h.Err() == nil {
@@ -179,13 +181,13 @@ func TestQuickStep_SessionTimeout(t *testing.T) {
 		a := attemptOn(t, s, false)
 		a.seen.livenessKeys = endedHolders // for these the server sleeps for the lock delay
 		must(t, a.quickStep())
-		s.write(&statement{"test_timeout", "SHOW " + idleTimeoutSetting})
-		r, err := s.exec(0)
+		s.Write(pgsession.Unguarded("test_timeout", "SHOW "+idleTimeoutSetting))
+		r, err := s.Exec(0)
 		must(t, err)
-		confirmed, setting = a.fullTTL, r.rows[0]
+		confirmed, setting = a.fullTTL, r.Rows[0]
 		a.cleanUp(nil)
 		a.end()
-		s.leave()
+		s.Leave()
 		return confirmed, setting
 	}
 	if confirmed, setting := timeoutAfter(1); confirmed || setting != "2s" {
@@ -202,7 +204,7 @@ func TestBorrow_HoldersSessionEnded_LeavesTheLock(t *testing.T) {
 	t.Parallel()
 	s := sessionOn(t, databaseFor(t).URL())
 	a := attemptOn(t, s, false)
-	defer s.leave()
+	defer s.Leave()
 	defer a.end()
 	a.borrowed = true
 	must(t, a.step(timeout{limit: slice})) // it becomes first in line

@@ -23,7 +23,7 @@ func TestForeignLocksAreNoSigns(t *testing.T) {
 	if foreign := table.locks[42]; !foreign.exclusive || len(foreign.livenessKeys) > 0 {
 		t.Errorf("another program's lock: %+v", foreign)
 	}
-	if ours := table.locks[-7]; !slices.Equal(ours.livenessKeys, []int64{on.livenessKey}) || ours.ttl != on.ttl {
+	if ours := table.locks[-7]; !slices.Equal(ours.livenessKeys, []int64{on.LivenessKey}) || ours.ttl != on.TTL {
 		t.Errorf("a Locker's lock: %+v", ours)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 func TestWait_LogsNoErrors(t *testing.T) {
@@ -58,7 +59,7 @@ func TestUnusedSessionEnds(t *testing.T) {
 	}
 	expect.Free(t, other)
 	age()
-	time.Sleep(3 * on.tick())
+	time.Sleep(pgsession.LossDetection)
 	must(t, held.Renew(t.Context()))
 	expect.Free(t, held)
 	if n := sessions(); n != 1 {

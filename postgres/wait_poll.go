@@ -6,6 +6,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/await"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 // A waiter without a session of its own takes the same two steps as one that blocks: the queue's
@@ -113,22 +114,6 @@ func (p *poller) lookInRound(dialing <-chan struct{}) (s *session, over bool) {
 	return s, true
 }
 
-// nextTry returns a claim for the next step, or nil if the waiter should only look at the holder.
-func (p *poller) nextTry() *driver.Claim {
-	if p.place != nil && p.place.Data.(*claimState).s.err() != nil {
-		p.leavePlace()
-	}
-	switch {
-	case p.place != nil, p.seen.isStalled():
-		if p.seen.delay() == 0 {
-			return internalClaim(&claimState{key: p.key, shared: p.shared, fenced: p.fenced})
-		}
-	case p.seen.overtaken > 0, p.st.waiters.count() <= maxPlaces:
-		return internalClaim(&claimState{key: queueKey(p.key), place: true})
-	}
-	return nil
-}
-
 // pause favours waiters that were overtaken: the next one to try gets a place that is free.
 func (p *poller) pause() time.Duration {
 	if p.hurry {
@@ -182,25 +167,10 @@ func (p *poller) handle(r *round, try *driver.Claim) bool {
 	if onlyWatching && p.seen.delay() == 0 && available {
 		return true
 	}
-	if p.isShutOut(state.awaited, r.table.locks[queueKey(p.key)].awaited) {
+	if p.isShutOut(state.awaited, r.table.locks[pgkeys.Queue(p.key)].awaited) {
 		p.borrow()
 	}
 	return false
-}
-
-// accept grants a lock to the claims, and reports whether the wait is over. If a previous holder's
-// session has ended, it frees the lock instead and starts the lock delay.
-func (p *poller) accept(won *driver.Claim, table lockTable) bool {
-	if p.seen.anyEnded(table) {
-		p.seen.update(lockTable{}, p.key, false)
-		p.st.free(won)
-		return false
-	}
-	p.leavePlace()
-	if !p.finish(won.Data.(*claimState)) {
-		p.st.free(won)
-	}
-	return true
 }
 
 func (p *poller) leavePlace() {

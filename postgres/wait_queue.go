@@ -1,10 +1,12 @@
 package postgres
 
 import (
-	"strconv"
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/postgres/internal/pgerr"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
+	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
 // A blocked statement holds a snapshot, for which VACUUM and CREATE INDEX CONCURRENTLY wait.
@@ -36,6 +38,22 @@ const (
 	// quickFor is how long after a quick hand-off waiters expect the next hand-off to be quick too.
 	quickFor = time.Second
 )
+
+var (
+	// setBlockParams passes the parameters of lockMode.block to lockMode.blockQuietly.
+	setBlockParams = pgsession.Guarded("il_block_params", "SELECT left(set_config('interlock.key', $2, true) || "+setLockTimeout("$3", "$4")+", 0)")
+
+	// becomeFirst takes the queue lock for the session, unless another session holds it. It then
+	// sets the session's timeout, as [pgsession.SetTimeout] does.
+	becomeFirst = pgsession.Guarded("il_become_first", "SELECT CASE WHEN pg_try_advisory_lock($2::bigint) THEN '"+isFirst+"' || left(set_config($3, $4, false), 0) END")
+)
+
+const isFirst = "first"
+
+// setLockTimeout returns an expression that applies a [timeout], given in milliseconds.
+func setLockTimeout(limit, align string) string {
+	return "set_config('lock_timeout', (" + limit + "::bigint - (date_part('epoch', clock_timestamp()) * 1000)::bigint % greatest(" + align + "::bigint, 1))::text, true)"
+}
 
 // timeout limits a slice. If align is set, limit counts from the last multiple of align on the
 // server's clock.
@@ -85,10 +103,10 @@ func (a *attempt) run() {
 // stay blocks for the lock. It then grants the lock to the claims, keeps the place in the queue, or
 // frees both locks. It reports whether the claims or the place go on using the session.
 func (a *attempt) stay() bool {
-	if a.s.enter(a.st.life) != nil {
+	if a.s.Enter(a.st.life) != nil {
 		return false
 	}
-	defer a.s.leave()
+	defer a.s.Leave()
 	if !a.begin() {
 		return false
 	}
@@ -110,58 +128,18 @@ func (a *attempt) stay() bool {
 	return false
 }
 
-// accept grants the lock to the waiter's claims, and reports whether it did. The session must hold
-// the lock, any token must be valid, and the server must have confirmed the session's full TTL.
-func (a *attempt) accept() bool {
-	if !a.acquired() {
-		return false
-	}
-	var err error
-	a.lock.token, a.lock.standby, err = parseToken(a.answer)
-	if err != nil {
-		return false
-	}
-	if !a.fullTTL {
-		if err := a.restoreTTL(); err != nil {
-			return false
-		}
-	}
-	return a.finish(a.lock)
-}
-
 // keepPlace keeps the queue lock on a borrowed session, so that the waiter stays first in line when
 // it goes back to polling. It reports whether there was such a lock to keep.
 func (a *attempt) keepPlace() bool {
-	a.s.mu.Lock()
-	defer a.s.mu.Unlock()
-	if !a.borrowed || !a.first || a.s.cause != nil {
+	a.s.Mu.Lock()
+	defer a.s.Mu.Unlock()
+	if !a.borrowed || !a.first || a.s.Err() != nil {
 		return false
 	}
-	cs := &claimState{s: a.s, key: queueKey(a.key), place: true}
+	cs := &claimState{s: a.s, key: pgkeys.Queue(a.key), place: true}
 	cs.setPhase(claimHeld)
 	a.place = internalClaim(cs)
 	return true
-}
-
-// begin registers the attempt with its session. It returns false if the session has ended, or if
-// another claim on it uses the lock or the queue lock, which the server would grant a second time.
-func (a *attempt) begin() bool {
-	s := a.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	keysInUse := s.locks[a.key] != nil || s.locks[queueKey(a.key)] != nil
-	if s.cause != nil || keysInUse {
-		return false
-	}
-	a.lock = &claimState{s: s, key: a.key}
-	a.lock.setPhase(claimTaking)
-	return true
-}
-
-func (a *attempt) end() {
-	a.s.mu.Lock()
-	defer a.s.mu.Unlock()
-	a.lock.setPhase(claimGone)
 }
 
 // blockBriefly waits once for the queue lock and once for the lock itself, on a shared session. It
@@ -226,10 +204,10 @@ func (a *attempt) lookUp(behind bool) error {
 	if a.looked {
 		return nil
 	}
-	a.s.write(holders, array(a.key))
-	r, err := a.s.exec(0)
+	a.s.Write(holders, []int64{a.key})
+	r, err := a.s.Exec(0)
 	if err == nil {
-		state := a.seen.update(parseLockTable(r.rowsOf(holders)), a.key, behind)
+		state := a.seen.update(parseLockTable(r.RowsOf(holders)), a.key, behind)
 		a.recordLeft(state)
 	}
 	return err
@@ -244,7 +222,7 @@ func (a *attempt) quickStep() error {
 		return err
 	}
 	a.writeTake(timeout{limit: slice})
-	a.s.write(confirmIfFresh, a.s.timeoutSetting(), millis(a.ttl))
+	a.s.Write(confirmIfFresh, a.s.TimeoutSetting(), a.ttl)
 	return a.exec(slice)
 }
 
@@ -255,7 +233,7 @@ func (a *attempt) step(t timeout) error {
 		a.writeTake(t)
 	} else {
 		a.writeEnqueue(t)
-		a.s.write(holdersAfter, array(a.key)) // at once, while the previous waiter still holds the lock
+		a.s.Write(holdersAfter, []int64{a.key}) // at once, while the previous waiter still holds the lock
 	}
 	if t.limit > longSlice {
 		stopWatching := a.stopIfVacated()
@@ -279,7 +257,7 @@ func (a *attempt) stopIfVacated() func() {
 				return
 			}
 		}
-		a.s.stop(errClosed)
+		a.s.Stop(pgsession.ErrClosed)
 	}()
 	return func() {
 		close(over)
@@ -290,42 +268,21 @@ func (a *attempt) stopIfVacated() func() {
 // writeEnqueue writes the statements that wait for the queue lock and take it. On the waiter's own
 // session they also limit the idle timeout to waiterTimeout.
 func (a *attempt) writeEnqueue(t timeout) {
-	key := strconv.FormatInt(queueKey(a.key), 10)
+	key := pgkeys.Queue(a.key)
 	a.writeBlock(exclusiveMode, key, t)
 	idle := a.ttl
 	if !a.borrowed {
 		idle = min(waiterTimeout, idle)
 	}
-	a.s.write(becomeFirst, key, a.s.timeoutSetting(), millis(idle))
+	a.s.Write(becomeFirst, key, a.s.TimeoutSetting(), idle)
 }
 
-// mode returns the statements for the lock itself.
-func (a *attempt) mode() lockMode {
-	if a.shared {
-		return sharedMode
-	}
-	mode := exclusiveMode
-	if a.fenced {
-		mode.take = takeFenced
-	}
-	return mode
-}
-
-// writeTake writes the statements that wait for the lock itself, and take it after any lock delay.
-func (a *attempt) writeTake(t timeout) {
-	mode := a.mode()
-	key := strconv.FormatInt(a.key, 10)
-	a.writeBlock(mode, key, t)
-	a.s.write(mode.take, key, strconv.FormatInt(queueKey(a.key), 10),
-		array(a.seen.livenessKeys...), millis(a.seen.delay()), strconv.FormatBool(a.borrowed))
-}
-
-func (a *attempt) writeBlock(mode lockMode, key string, t timeout) {
+func (a *attempt) writeBlock(mode lockMode, key int64, t timeout) {
 	if !a.st.noPLpgSQL.Load() {
-		a.s.write(setBlockParams, key, millis(t.limit), millis(t.align))
-		a.s.write(mode.blockQuietly)
+		a.s.Write(setBlockParams, key, t.limit, t.align)
+		a.s.Write(mode.blockQuietly)
 	} else {
-		a.s.write(mode.block, key, millis(t.limit), millis(t.align))
+		a.s.Write(mode.block, key, t.limit, t.align)
 	}
 }
 
@@ -334,76 +291,15 @@ func (a *attempt) exec(blockTimeout time.Duration) error {
 	if a.first && !a.borrowed {
 		blockTimeout += lockDelay
 	}
-	r, err := a.s.exec(blockTimeout)
+	r, err := a.s.Exec(blockTimeout)
 	a.record(&r)
-	inPLpgSQL := r.failedAt(exclusiveMode.blockQuietly) || r.failedAt(sharedMode.blockQuietly)
+	inPLpgSQL := r.FailedAt(exclusiveMode.blockQuietly) || r.FailedAt(sharedMode.blockQuietly)
 	switch {
-	case isCode(r.err, lockNotAvailable) && !a.acquired(): // the slice has expired
+	case pgerr.HasCode(r.Err, pgerr.LockNotAvailable) && !a.acquired(): // the slice has expired
 		return nil
-	case inPLpgSQL && isCode(r.err, insufficientPrivilege, undefinedObject): // PL/pgSQL is forbidden or missing
+	case inPLpgSQL && pgerr.HasCode(r.Err, pgerr.InsufficientPrivilege, pgerr.UndefinedObject): // PL/pgSQL is forbidden or missing
 		a.st.noPLpgSQL.Store(true)
 		return nil
 	}
 	return err
-}
-
-// record reads the reply to a step. If a later statement has failed, the session keeps the locks
-// that it has taken, but changes to its settings are rolled back.
-func (a *attempt) record(r *reply) {
-	if r.valueOf(becomeFirst) == isFirst {
-		a.first = true
-	}
-	if answer := r.valueOf(a.mode().take); answer != "" && answer != "f" {
-		a.first = false // the same statement has freed the queue lock
-		a.answer = answer
-		a.fullTTL = r.err == nil && r.valueOf(confirmIfFresh) == isConfirmed
-	}
-	holderRows := r.rowsOf(holdersAfter)
-	a.looked = r.err == nil && len(holderRows) > 0
-	if a.looked {
-		state := a.seen.update(parseLockTable(holderRows), a.key, true)
-		a.recordLeft(state)
-	}
-}
-
-// restoreTTL sets the idle timeout of a waiter's own session from waiterTimeout back to the TTL.
-func (a *attempt) restoreTTL() error {
-	if a.borrowed {
-		return nil
-	}
-	a.s.write(ping, a.s.timeoutSetting(), millis(a.ttl))
-	_, err := a.s.exec(0)
-	return err
-}
-
-// cleanUp frees the locks that the attempt has taken, or may have taken if a step failed with
-// stepErr, and restores the TTL. If any of that fails, it ends the session.
-func (a *attempt) cleanUp(stepErr error) {
-	if a.s.err() != nil {
-		return
-	}
-	free := func(op lockOp, key int64) error {
-		a.s.write(opStatements[op].one, strconv.FormatInt(key, 10))
-		_, err := a.s.exec(0)
-		return err
-	}
-	mayHoldLock := a.acquired() || stepErr != nil
-	mayHoldQueueLock := a.first || stepErr != nil
-	var err error
-	if mayHoldLock {
-		op := opUnlock
-		if a.shared {
-			op = opUnlockShared
-		}
-		err = free(op, a.key)
-	}
-	if err == nil && mayHoldQueueLock {
-		err = free(opUnlock, queueKey(a.key))
-	}
-	if err == nil {
-		err = a.restoreTTL()
-	}
-	if err != nil {
-		a.s.stop(err)
-	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 // roundKey selects the waiters that poll together.
@@ -81,7 +82,7 @@ func (r *round) begin(ws *waiters, key roundKey) (keys []int64, tries []*driver.
 	defer ws.mu.Unlock()
 	delete(ws.rounds, key)
 	for w, try := range r.members {
-		keys = append(keys, w.key, queueKey(w.key))
+		keys = append(keys, w.key, pgkeys.Queue(w.key))
 		if try != nil {
 			tries = append(tries, try)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/postgres/internal/pgkeys"
 )
 
 func TestFiftySlotWaitersNeedOneConnectionEach_Long(t *testing.T) {
@@ -62,7 +63,7 @@ func TestInspectAndBreakSlots(t *testing.T) {
 	url := databaseFor(t).URL()
 	operator := openURL(t, url)
 	var handles []*lock.Handle
-	for _, name := range []string{"n", Key(lockKey(defaultPrefix, "n"))} {
+	for _, name := range []string{"n", Key(pgkeys.Lock(defaultPrefix, "n"))} {
 		h, err := openURL(t, url).TryAcquire(t.Context(), name, lock.Slots(2))
 		must(t, err)
 		handles = append(handles, h)
@@ -88,7 +89,7 @@ func TestInspectAndBreakSlots(t *testing.T) {
 }
 
 func TestSlotKeyFormat(t *testing.T) {
-	if got := lockKey("any", slot.Name(Key(42), 3)); got != -4032581484195227645 {
+	if got := pgkeys.Lock("any", slot.Name(Key(42), 3)); got != -4032581484195227645 {
 		t.Errorf("slot 3 of lock 42 has the key %d: see docs/internals/format.md", got)
 	}
 }

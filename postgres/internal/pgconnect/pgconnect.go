@@ -32,8 +32,8 @@ const callbackTimeout = dialer.CallbackTimeout
 // one (its issue 801), and an overloaded server would cause many.
 var ErrNoCancel = errors.New("cancel requests are disabled")
 
-// ConfigOf returns the configuration for one login. It gives up if the pool's BeforeConnect hangs.
-func ConfigOf(ctx context.Context, pool *pgxpool.Config) (*pgx.ConnConfig, error) {
+// configOf returns the configuration for one login. It gives up if the pool's BeforeConnect hangs.
+func configOf(ctx context.Context, pool *pgxpool.Config) (*pgx.ConnConfig, error) {
 	config := pool.ConnConfig.Copy()
 	if pool.BeforeConnect == nil {
 		return config, nil
@@ -119,5 +119,16 @@ func splitDial(login, cancel pgconn.DialFunc) pgconn.DialFunc {
 			return cancel(ctx, network, addr)
 		}
 		return login(ctx, network, addr)
+	}
+}
+
+// LoginConfig returns the argument of [New] for a pool's configuration.
+func LoginConfig(pool *pgxpool.Config) func(context.Context) (*pgconn.Config, error) {
+	return func(ctx context.Context) (*pgconn.Config, error) {
+		c, err := configOf(ctx, pool)
+		if err != nil {
+			return nil, err
+		}
+		return &c.Config, nil
 	}
 }

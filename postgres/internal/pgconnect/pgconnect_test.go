@@ -98,7 +98,7 @@ func TestConfigOf_HookHangs_GivesUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		pool, began := poolAt(t), time.Now()
 		pool.BeforeConnect = func(context.Context, *pgx.ConnConfig) error { <-t.Context().Done(); return nil }
-		_, err := ConfigOf(t.Context(), pool)
+		_, err := configOf(t.Context(), pool)
 		if took := time.Since(began); !errors.Is(err, lock.ErrUnavailable) || took != callbackTimeout {
 			t.Errorf("got %v after %v, want ErrUnavailable after %v", err, took, callbackTimeout)
 		}

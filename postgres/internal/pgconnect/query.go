@@ -2,9 +2,13 @@ package pgconnect
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/postgres/internal/pgerr"
 )
 
 // QueryRow sends statements, and returns the first row of the last one.
@@ -38,4 +42,27 @@ func Close(pg *pgconn.PgConn) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = pg.Close(ctx)
+}
+
+// WithConn runs do on a temporary connection that holds no locks, and classifies the error.
+func (c *Connector) WithConn(ctx context.Context, do func(*pgconn.PgConn) error) error {
+	dial := func(ctx context.Context) (*pgconn.PgConn, error) { return c.Connect(ctx, QueryOptions()) }
+	pg, err := c.Dialer().Hedge(ctx, dial, Close)
+	if err != nil {
+		return errclass.Doubt(c.Dialer(), pgerr.ClassifyLogin(ctx, err))
+	}
+	defer pg.Close(context.WithoutCancel(ctx)) //nolint:errcheck // it holds no locks
+	return errclass.Doubt(c.Dialer(), pgerr.Classify(do(pg)))
+}
+
+// AppendArray appends an array literal to text.
+func AppendArray(text []byte, numbers []int64) []byte {
+	text = append(text, '{')
+	for i, n := range numbers {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = strconv.AppendInt(text, n, 10)
+	}
+	return append(text, '}')
 }

@@ -57,7 +57,7 @@ func (tc *tableConnector) connect(ctx context.Context) (leasetable.Conn, error) 
 }
 
 func (tc *tableConnector) login(ctx context.Context, want target) (leasetable.Conn, error) {
-	config, err := ConfigOf(ctx, tc.config)
+	config, err := configOf(ctx, tc.config)
 	if err != nil {
 		return nil, err
 	}
