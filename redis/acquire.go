@@ -10,6 +10,68 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
+// acquireScript takes an exclusive lock if it is free or its key already contains the claim's ID, so
+// the script is idempotent. It writes in both cases, so WAIT covers both. An offer to the claim (see
+// releaseScript) becomes a lock in the same way. The key's value is "<id> <token> <owner>".
+// Without a counter, "0-<TTL in ms>" stands for the token: see dateGrant.
+//
+// A new fencing token is the counter plus one or the server's time in microseconds, whichever is
+// greater. A repeated request returns the same token, and never shortens the TTL.
+//
+// The key void contains a tombstone for each claim that was freed while a Take was unanswered. A
+// late copy of this script does nothing for such a claim, and a lock that its late plain SET took
+// counts as free.
+//
+//	KEYS  lock, queue, waiters, void [, counter]
+//	ARGV  id, owner, TTL in ms, channel or "" if the claim does not queue, TTL of an offer in ms
+//
+// The reply is the token, or 0 without a counter. If a different claim holds the lock, the reply is
+// {the lock's value, its remaining TTL, the number of waiters ahead, the time in µs}.
+var acquireScript = redisconn.NewScript(`
+local id, owner, ttl, channel, offer = unpack(ARGV)
+if redis.call('ZRANK', KEYS[4], id) then
+  return redis.error_reply('ERR acquisition was abandoned')
+end
+local held = redis.call('GET', KEYS[1])
+local mine = held and string.sub(held, 1, #id + 1) == id .. ' '
+if held and not mine and not redis.call('ZRANK', KEYS[4], string.match(held, '^%S*')) then
+  local left, others, last = redis.call('PTTL', KEYS[1]), '0', nil
+` + enqueue + `
+end
+if mine and string.sub(held, #id + 2, #id + 2) == '+' then
+  return redis.error_reply('ERR acquisition was already released')
+end
+local token = 0
+if KEYS[5] then
+  token = mine and tonumber(string.match(held, '^%S+ (%d+)')) or 0
+  if token == 0 then
+    -- The time carries on where a counter was lost with its server's memory.
+    local t = redis.call('TIME')
+    local most = 9007199254740991 -- from there on numbers have gaps
+    local last = tonumber(redis.call('GET', KEYS[5]) or 0)
+    token = (last or 0) < most and math.max(redis.call('INCR', KEYS[5]), t[1] * 1000000 + t[2]) or most + 1
+    if token > most then
+      return redis.error_reply('ERR value is not an integer below 2^53')
+    end
+    redis.call('SET', KEYS[5], string.format('%.0f', token))
+  end
+end
+local value = id .. ' ' .. (KEYS[5] and string.format('%.0f', token) or '0-' .. ttl) .. ' ' .. owner
+if mine then -- the request may be a late copy, which must not cut what was added since
+  local left = redis.call('PTTL', KEYS[1])
+  ttl = math.max(tonumber(ttl), left)
+  if string.sub(held, #id + 2, #id + 3) == '0-' then -- unlike an offer
+` + dateGrant + `
+    value = held
+  end
+end
+redis.call('SET', KEYS[1], value, 'PX', ttl)
+if channel ~= '' and redis.call('ZREM', KEYS[2], id) == 1 then
+  redis.call('HDEL', KEYS[3], id)
+end
+return token
+`)
+
 // acquireRequest returns the request for a Take. The first Take of an exclusive lock is a plain SET
 // if the store issues no fencing tokens and the lock is probably free. Any other Take is a script.
 func (s *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
@@ -68,7 +130,7 @@ func (s *store) handleAcquire(c *driver.Claim, x *exchange, v verdict) {
 			e.slot = slot.Mark(int(number))
 		}
 		if e.wakeup != nil {
-			s.sub.Leave(c.ID)
+			s.conn.Sub.Leave(c.ID)
 		}
 	}
 }
@@ -130,14 +192,7 @@ func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
 // rejectAcquires fails each Take that must not be sent, because the server may evict locks or
 // the name is reserved. It returns the other claims.
 func (s *store) rejectAcquires(claims []*driver.Claim) (others []*driver.Claim) {
-	var refusal error
-	if evicts := s.evicts.Load(); evicts != nil {
-		refusal = *evicts
-	} else if s.pool != nil {
-		refusal = s.pool.Refusal()
-	} else if s.nodes != nil && s.cluster {
-		refusal = s.nodes.Pool(s.ServerOf(claims[0].Name)).Refusal()
-	}
+	refusal := s.conn.Refusal(s.ServerOf(claims[0].Name))
 	if refusal == nil && !s.keyspace.Raw {
 		return claims
 	}

@@ -175,7 +175,7 @@ func TestCluster_NewMasterLacksTheUser_Opens(t *testing.T) {
 	awaitNodes(t, c.Nodes, nodeID(t, added))
 	s := openStore(t, strings.Replace(clusterURL(c, ""), "://", "://u:pw@", 1))
 	for range 4 { // the masters take turns at commands without a key, such as the handshake's
-		must(t, s.client.Info(ctx).Err())
+		must(t, s.conn.Redis.Info(ctx).Err())
 	}
 }
 

@@ -209,26 +209,6 @@ func TestTryAcquire_ReplicaAndSentinelStop_NoPause(t *testing.T) {
 	}
 }
 
-func TestNew_FailoverClientWithATunnel_DialerIsNotBypassed(t *testing.T) {
-	t.Parallel()
-	s := testserver.NeedRedisSentinels(t, 0, 1)
-	tunnel, err := faultproxy.New(s.Master.Addr())
-	must(t, err)
-	defer tunnel.Close()
-	for name, dial := range map[string]func(context.Context, string, string) (net.Conn, error){
-		"a type of its own": wording{"^$", ""}.dial,
-		"another port": func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, strings.Replace(addr, s.Master.Addr(), tunnel.Addr(), 1))
-		},
-	} {
-		client := failoverClient(s, dial)
-		t.Cleanup(func() { client.Close() })
-		if onClient(t, client, Options{}).replicas.unlisted != nil {
-			t.Errorf("%s: the store would dial the replicas by itself", name)
-		}
-	}
-}
-
 func TestTryAcquire_ClustersReplicaStops_NoPause(t *testing.T) {
 	t.Parallel()
 	c := testserver.NeedReplicatedRedisCluster(t, 1, promptSync)

@@ -13,7 +13,6 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 
@@ -88,10 +87,10 @@ func TestAcquire_NewConnectionFindsEviction_OldConnectionGrantsNothing(t *testin
 	within(t, 20*time.Second, "a new connection to be refused", func() bool {
 		var busy sync.WaitGroup
 		for range 4 {
-			busy.Go(func() { s.pool.Send(ctx, new(redisconn.Command("blpop", "empty", "0.05"))) })
+			busy.Go(func() { s.conn.Redis.Do(ctx, "blpop", "empty", "0.05") })
 		}
 		busy.Wait()
-		return s.pool.Refusal() != nil
+		return s.conn.Refusal("") != nil
 	})
 	if err := s.claim("n").Take(ctx); !errors.Is(err, driver.ErrUnsupported) {
 		t.Errorf("got %v, want ErrUnsupported", err)

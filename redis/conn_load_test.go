@@ -29,7 +29,7 @@ func TestOpen_ServerIsAtMaxClients_ErrorNamesTheLimit(t *testing.T) {
 		if secure {
 			url = tlsURL(r)
 		}
-		must(t, openStore(t, url).client.ConfigSet(t.Context(), "maxclients", "1").Err())
+		must(t, openStore(t, url).conn.Redis.ConfigSet(t.Context(), "maxclients", "1").Err())
 		_, err := lock.Open(expect.Context(t), url)
 		if text := fmt.Sprint(err); !errors.Is(err, lock.ErrUnavailable) || !strings.Contains(text, "maxclients") || strings.Contains(text, "port") {
 			t.Errorf("with TLS %v: %v", secure, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redis/internal/transport"
 )
 
 // fillPool leaves eight idle connections in the pool of a store.
@@ -36,7 +37,7 @@ func fillPool(t *testing.T, admin *goredis.Client, s *store) {
 func renewsWithin(t *testing.T, c claim, failures int) {
 	t.Helper()
 	for range failures + 1 {
-		ctx, cancel := context.WithTimeout(t.Context(), ioTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), transport.IOTimeout)
 		err := c.Renew(ctx)
 		cancel()
 		if err == nil {
@@ -59,7 +60,7 @@ func TestRenew_MasterAndItsSentinelAreSilent_Long(t *testing.T) {
 				s = openStore(t, "redis://"+first[0]+"?sentinel="+testserver.SentinelMaster)
 			} else {
 				client := goredis.NewFailoverClient(&goredis.FailoverOptions{
-					SentinelAddrs: first, MasterName: testserver.SentinelMaster, ReadTimeout: ioTimeout, MaxRetries: -1,
+					SentinelAddrs: first, MasterName: testserver.SentinelMaster, ReadTimeout: transport.IOTimeout, MaxRetries: -1,
 				})
 				t.Cleanup(func() { client.Close() })
 				s = onClient(t, client, Options{})

@@ -177,17 +177,6 @@ func TestTake_SentinelsSwitchDuringTheRequest_IsRepeated(t *testing.T) {
 	must(t, <-taken)
 }
 
-func TestTake_NewSentinelStoreAndFrozenSentinel_AsksAnother(t *testing.T) {
-	t.Parallel()
-	s := testserver.NeedRedisSentinelsWith(t, 1, 2, promptSync)
-	sentinels := openStore(t, "redis://"+s.Addrs()[0]+","+s.Addrs()[1]+"?sentinel="+testserver.SentinelMaster).replicas.sentinels
-	for _, frozen := range s.Sentinels {
-		must(t, frozen.Pause())
-		within(t, 30*time.Second, "the other Sentinel to answer", func() bool { return sentinels.Check(t.Context()) == nil })
-		must(t, frozen.Resume())
-	}
-}
-
 // replicated starts a master with n replicas.
 func replicated(t *testing.T, n int) (*server, []*testserver.Redis) {
 	master := startServer(t, promptSync.Args...)

@@ -46,7 +46,7 @@ func stallAtMaxClients(t *testing.T, stall time.Duration, locks int) {
 				must(t, err)
 				held = append(held, h)
 			}
-			must(t, openStore(t, url).client.ConfigSet(t.Context(), "maxclients", "1").Err())
+			must(t, openStore(t, url).conn.Redis.ConfigSet(t.Context(), "maxclients", "1").Err())
 			must(t, master.Pause())
 			for end := time.Now().Add(stall); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

@@ -40,7 +40,7 @@ func (s *store) Resume(ctx context.Context, c *driver.Claim) {
 // Namespace implements [driver.Detacher].
 func (s *store) Namespace() string {
 	db := 0
-	if client, ok := redisconn.Unwrap(s.client).(*goredis.Client); ok {
+	if client, ok := redisconn.Unwrap(s.conn.Redis).(*goredis.Client); ok {
 		db = client.Options().DB
 	}
 	return s.keyspace.Namespace(db)

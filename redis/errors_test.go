@@ -107,7 +107,7 @@ func TestStates(t *testing.T) {
 			s := startServer(t)
 			ctx, st, admin := t.Context(), openStore(t, s.url("")), s.admin()
 			before, waits := st.lock(t, "before"), st.enqueue(t, "before")
-			channel := st.channels + st.sub.Name
+			channel := st.channels + st.conn.Sub.Name
 			messages := admin.Subscribe(ctx, channel)
 			defer messages.Close()
 			_, err := messages.ReceiveTimeout(ctx, 10*time.Second)

@@ -98,7 +98,7 @@ func TestWaitersAreWokenWhenTheSubscriptionIsBack(t *testing.T) {
 		t.Fatal("waited 10s to be told of a broken subscription")
 	}
 	c2.queue(t)
-	within(t, 5*time.Second, "the subscription to be back", func() bool { up, _ := s.sub.State(); return up })
+	within(t, 5*time.Second, "the subscription to be back", func() bool { up, _ := s.conn.Sub.State(); return up })
 	must(t, c1.Free(ctx))
 	c2.takeOver(t)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redis/internal/transport"
 )
 
 // argsHook is a hook that gets the arguments of each command.
@@ -124,7 +125,7 @@ func TestHooks_GetPlainArguments(t *testing.T) {
 
 // The zero Client stands for a version of go-redis that keeps its hooks elsewhere.
 func TestWarnings_HooksAreUnreadable(t *testing.T) {
-	if got := (&store{client: new(goredis.Client)}).Warnings(); len(got) != 1 || !strings.Contains(got[0], goredis.Version()) {
+	if got := (&store{conn: &transport.Client{Redis: new(goredis.Client)}}).Warnings(); len(got) != 1 || !strings.Contains(got[0], goredis.Version()) {
 		t.Errorf("with unreadable hooks: %q", got)
 	}
 	if got := onClient(t, startServer(t).admin(), Options{}).Warnings(); got != nil {

@@ -181,7 +181,7 @@ func TestClosedWhileItRested(t *testing.T) {
 	l, admin := openLocker(t, url), openStore(t, url)
 	h, err := l.Acquire(expect.Context(t), "n")
 	must(t, err)
-	must(t, admin.client.ClientKillByFilter(t.Context(), "type", "normal", "skipme", "yes").Err())
+	must(t, admin.conn.Redis.ClientKillByFilter(t.Context(), "type", "normal", "skipme", "yes").Err())
 	time.Sleep(1200 * time.Millisecond) // so that the connection is checked before it is used
 	must(t, h.Release(t.Context()))
 }

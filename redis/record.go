@@ -48,7 +48,7 @@ func (s *store) sendRecord(ctx context.Context, name string, writes bool, reques
 			v := s.send(ctx, []*driver.Claim{route}, []*redisconn.Request{&r})
 			record, err := redisconn.ParseRecord(&r)
 			err = cmp.Or(err, v.of(route))
-			if delay, repeat := s.replicas.repeatAfter(route, err); !repeat || !backoff.Sleep(ctx, delay) {
+			if delay, repeat := s.repeatAfter(route, err); !repeat || !backoff.Sleep(ctx, delay) {
 				return record.Scheduled, err
 			}
 		}

@@ -45,7 +45,6 @@
 package redis
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -56,13 +55,11 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
-	"github.com/interlock-go/lock/redis/internal/replicas"
+	"github.com/interlock-go/lock/redis/internal/transport"
 )
 
 // NoReplicaChecks is the Options.Replicas with which no lock waits for a replica, so that an ordinary
@@ -163,71 +160,20 @@ func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ..
 // NewBackend returns the store behind [New], for [lock.New] or a wrapper of your own. Its errors
 // are those of New.
 func NewBackend(ctx context.Context, client goredis.UniversalClient, o Options) (driver.Store, error) {
-	s, err := newStore(ctx, client, o, nil)
+	s, err := storeFromClient(ctx, client, o)
 	if err != nil {
 		return nil, fmt.Errorf("redis: %w", connhint.ForClient(err))
 	}
 	return s, nil
 }
 
-// newStore returns a store on client. owned is nil if client is the user's.
-func newStore(ctx context.Context, client goredis.UniversalClient, o Options, owned *ownClient) (*store, error) {
+// storeFromClient returns a store on a user's client.
+func storeFromClient(ctx context.Context, client goredis.UniversalClient, o Options) (*store, error) {
 	if ctx == nil {
 		return nil, fmt.Errorf("%w: nil context", lock.ErrInvalid)
 	}
 	if v := reflect.ValueOf(client); client == nil || v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, fmt.Errorf("%w: nil client", lock.ErrInvalid)
 	}
-	if err := o.check(); err != nil {
-		return nil, err
-	}
-	if _, ok := client.(*goredis.AutoPipeliner); ok { // the Locker batches by itself
-		client = cmp.Or(redisconn.Unwrap(client), client)
-	}
-	keyspace := redisconn.Keyspace{Prefix: o.Prefix, Raw: o.RawKeys}
-	s := &store{
-		client: client, keyspace: keyspace, channels: keyspace.Internal() + "wake:",
-		replicas: replication{required: o.Replicas, timeout: o.ReplicaTimeout, log: contract.ChooseLogger(ctx, nil)}, owned: owned,
-	}
-	if owned != nil && owned.sentinels != nil {
-		s.replicas.sentinels = replicas.NewSentinels(owned.sentinels)
-	}
-	if owned == nil {
-		if err := runWithContext(ctx, func() error { return checkClient(ctx, client) }); err != nil {
-			return nil, err
-		}
-		urltls.LoadSystemCAs(ctx, redisconn.TLSConfig(client))
-	}
-	hooked := owned == nil && redisconn.MayHaveHooks(client)
-	s.masters, _ = redisconn.Unwrap(client).(*goredis.ClusterClient)
-	single, _ := redisconn.Unwrap(client).(*goredis.Client)
-	s.replicas.failsOver = s.masters != nil || single != nil && single.Options().Addr == redisconn.FailoverAddr
-	switch {
-	case owned == nil:
-		s.pool = redisconn.NewPool(client, !o.AllowEviction)
-	case owned.nodes != nil:
-		s.nodes = owned.nodes
-	default:
-		s.pool = redisconn.NewOwnPool(client.(*goredis.Client), !o.AllowEviction)
-	}
-	if s.pool != nil {
-		s.client = s.pool.Client()
-	}
-	if err := runWithContext(ctx, func() error { return diagnose(ctx, client, s.handshake(ctx, o, hooked)) }); err != nil {
-		if s.pool != nil {
-			_ = s.pool.Close()
-		}
-		return nil, err
-	}
-	if o.Counter {
-		s.counters = &counters{prefix: keyspace.Internal(), cluster: s.sharded}
-		s.counters.key("") // searches the tags now, not within the first request's time
-	}
-	var again func(context.Context)
-	if owned == nil && !o.AllowEviction && s.pool == nil {
-		again = s.recheckEviction
-	}
-	s.life, s.cancel = context.WithCancel(context.Background())
-	s.sub = redisconn.NewSubscription(s.client, s.channels, !s.sharded, again)
-	return s, nil
+	return newStore(o, func(o transport.Options) (*transport.Client, error) { return transport.Wrap(ctx, client, o) })
 }

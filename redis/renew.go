@@ -10,6 +10,40 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 )
 
+// renewScript renews each lock whose key contains the claim's ID. It never shortens a TTL, because a
+// request may arrive late. It does not renew a released lock that MinHold keeps, so that no ticket
+// can resume that lock.
+//
+//	KEYS  locks
+//	ARGV  id and TTL in ms, for each lock
+//
+// The reply for each lock is 1 if it was renewed, -1 if Break has revoked it, and 0 otherwise.
+var renewScript = redisconn.NewScript(`
+local answers = {}
+for i, key in ipairs(KEYS) do
+  local id, held = ARGV[2 * i - 1], redis.pcall('GET', key)
+  answers[i] = 0
+  if type(held) == 'string' and string.sub(held, 1, #id + 1) == id .. ' ' and string.sub(held, #id + 2, #id + 2) ~= '+' then
+    local stored, left = held, redis.call('PTTL', key)
+    local ttl = math.max(tonumber(ARGV[2 * i]), left)
+` + dateGrant + `
+    redis.call('PEXPIRE', key, ttl) -- first: a server that is out of memory refuses a script that begins with SET
+    if held ~= stored then
+      redis.call('SET', key, held, 'PX', ttl)
+    end
+    answers[i] = 1
+  elseif type(held) == 'string' and string.sub(held, 1, #id + 1) == id .. '!' then
+    answers[i] = -1
+  elseif type(held) ~= 'table' then
+    local refused = ` + replicaCheck + `
+    if refused then
+      return refused
+    end
+  end
+end
+return answers
+`)
+
 // The replies of a renewal script for a lock that it did not renew.
 const (
 	renewNotHeld int64 = 0
@@ -38,7 +72,7 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 			return
 		}
 	}
-	if len(claims) == 1 || s.sharded || s.renewSingly.Load() {
+	if len(claims) == 1 || s.conn.Sharded || s.renewSingly.Load() {
 		s.renewExclusive(ctx, claims, 1)
 		return
 	}

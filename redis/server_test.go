@@ -159,7 +159,7 @@ func calls(t *testing.T, admin *goredis.Client, command string) string {
 // onClient makes a store on a client of the test's own.
 func onClient(t testing.TB, client goredis.UniversalClient, o Options) *store {
 	t.Helper()
-	s, err := newStore(t.Context(), client, o, nil)
+	s, err := storeFromClient(t.Context(), client, o)
 	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return s

@@ -97,7 +97,7 @@ func TestHandOff(t *testing.T) {
 		t.Errorf("left at the server: %q", left)
 	}
 	for _, s := range []*store{first, second, third} {
-		if _, n := s.sub.State(); n != 0 {
+		if _, n := s.conn.Sub.State(); n != 0 {
 			t.Errorf("%d waiters still noted", n)
 		}
 	}
@@ -118,8 +118,8 @@ func TestDeadWaiterCostsNothing(t *testing.T) {
 	c1 := openStore(t, srv.url("")).lock(t, "n")
 	dead.enqueue(t, "n")
 	c3 := openStore(t, srv.url("")).enqueue(t, "n")
-	dead.sub.Close() // as a kill does
-	admin, channel := srv.admin(), dead.channels+dead.sub.Name
+	dead.conn.Sub.Close() // as a kill does
+	admin, channel := srv.admin(), dead.channels+dead.conn.Sub.Name
 	within(t, 10*time.Second, "the server to notice", func() bool { return admin.PubSubNumSub(t.Context(), channel).Val()[channel] == 0 })
 	must(t, c1.Free(t.Context()))
 	c3.takeOver(t)

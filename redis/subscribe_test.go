@@ -96,7 +96,7 @@ func TestSilentSubscription(t *testing.T) {
 			within(t, 20*time.Second, "another subscription", func() bool {
 				d.mu.Lock()
 				defer d.mu.Unlock()
-				up, _ := st.sub.State()
+				up, _ := st.conn.Sub.State()
 				return len(d.conns) > 1 && up
 			})
 			waits.queue(t)

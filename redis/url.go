@@ -2,8 +2,6 @@ package redis
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +10,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
-	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/redis/internal/transport"
 )
 
 func init() { driver.Register(open, "redis", "rediss", "valkey", "valkeys", "unix") }
@@ -27,34 +25,20 @@ var spellings = urlparam.Table{
 	urlparam.RefuseUnless("redis_cluster", "false", "write cluster=true"),
 }
 
-// address is what a URL says about the server, besides Options.
-type address struct {
-	addrs                          []string
-	cluster                        bool
-	master                         string // the name that the Sentinels have for it; "" without Sentinels
-	sentinelUser, sentinelPassword string
-	redisconn.Access
-}
-
 // open makes a store from a URL: see the package comment.
 func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	a, o := parse(u)
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	urltls.LoadSystemCAs(ctx, a.TLS)
-	client := a.client(!o.AllowEviction)
-	b, err := newStore(ctx, client.UniversalClient, o, client)
+	s, err := newStore(o, func(o transport.Options) (*transport.Client, error) { return transport.Dial(ctx, &a, o) })
 	if err != nil {
-		if host := strings.Join(a.addrs, ","); !strings.Contains(err.Error(), a.addrs[0]) {
-			err = fmt.Errorf("%s: %w", host, err)
-		}
-		return nil, errors.Join(err, client.Close())
+		return nil, err
 	}
-	return b, nil
+	return s, nil
 }
 
-func parse(u *driver.URL) (address, Options) {
+func parse(u *driver.URL) (transport.Address, Options) {
 	a := parseAddress(u)
 	o := Options{
 		Prefix:         u.Str("prefix", ""),
@@ -67,19 +51,19 @@ func parse(u *driver.URL) (address, Options) {
 	if o.Replicas == 0 && u.Has("replicas") {
 		o.Replicas = NoReplicaChecks
 	}
-	limit := ioTimeout
+	limit := transport.IOTimeout
 	if o.Replicas > 0 {
-		limit = min(limit, a.Options(dialTimeout, ioTimeout).ReadTimeout)
+		limit = min(limit, a.ClientOptions().ReadTimeout)
 	}
 	if o.ReplicaTimeout == 0 || o.ReplicaTimeout >= limit {
-		u.Mistake("replica_timeout %v must be positive, below %v and below read_timeout", o.ReplicaTimeout, ioTimeout)
+		u.Mistake("replica_timeout %v must be positive, below %v and below read_timeout", o.ReplicaTimeout, transport.IOTimeout)
 	} else if err := o.check(); err != nil {
 		u.Mistake("%s", detail.Of(err))
 	}
 	return a, o
 }
 
-func parseAddress(u *driver.URL) address {
+func parseAddress(u *driver.URL) transport.Address {
 	server, socket, secure := *u, u.Socket(), "rediss" // the copy shares u's parameters
 	switch u.Scheme {
 	case "valkey", "valkeys":
@@ -99,36 +83,36 @@ func parseAddress(u *driver.URL) address {
 		}
 	}
 	s := spellings.Read(u)
-	a := address{Access: redisconn.ParseAccess(&server, secure), master: u.Str(s.Name("sentinel"), ""), addrs: server.Addrs("6379")}
+	a := transport.Address{Access: redisconn.ParseAccess(&server, secure), Master: u.Str(s.Name("sentinel"), ""), Addrs: server.Addrs("6379")}
 	var user, password string
 	if u.Has("master_name") { // go-redis' form, with its default port
-		if a.master = u.Str("master_name", ""); a.master == "" || s.Has("sentinel") {
+		if a.Master = u.Str("master_name", ""); a.Master == "" || s.Has("sentinel") {
 			u.Mistake("give either sentinel=NAME or master_name=NAME")
 		}
 		user = u.User
 		password, _ = u.Password()
-	} else if a.master != "" {
-		a.addrs = server.Addrs("26379")
+	} else if a.Master != "" {
+		a.Addrs = server.Addrs("26379")
 	}
-	a.sentinelUser, a.sentinelPassword = redisconn.Merge(u, s.Name("sentinel_user"), user), redisconn.Merge(u, s.Name("sentinel_password"), password)
-	a.cluster = u.Bool("cluster", len(a.addrs) > 1 && a.master == "")
+	a.SentinelUser, a.SentinelPassword = redisconn.Merge(u, s.Name("sentinel_user"), user), redisconn.Merge(u, s.Name("sentinel_password"), password)
+	a.Cluster = u.Bool("cluster", len(a.Addrs) > 1 && a.Master == "")
 	if a.Unix = socket != ""; a.Unix {
-		a.addrs = append(a.addrs, socket)
+		a.Addrs = append(a.Addrs, socket)
 	}
 	switch {
-	case len(a.addrs) == 0:
+	case len(a.Addrs) == 0:
 		u.Mistake("no host: write %s://localhost:6379", u.Scheme)
-	case a.Unix && (len(a.addrs) > 1 || a.cluster || a.master != "" || a.TLS != nil):
+	case a.Unix && (len(a.Addrs) > 1 || a.Cluster || a.Master != "" || a.TLS != nil):
 		u.Mistake("a Unix socket cannot be combined with TLS, a Cluster or Sentinels")
-	case a.master != "" && a.cluster:
+	case a.Master != "" && a.Cluster:
 		u.Mistake("sentinel and cluster are mutually exclusive")
-	case a.master == "" && (a.sentinelUser != "" || a.sentinelPassword != ""):
+	case a.Master == "" && (a.SentinelUser != "" || a.SentinelPassword != ""):
 		u.Mistake("sentinel_user and sentinel_password require sentinel=NAME with the master's name")
-	case a.sentinelUser != "" && a.sentinelPassword == "" && u.Has("sentinel_auth_empty_password") && u.Bool("sentinel_auth_empty_password", false):
+	case a.SentinelUser != "" && a.SentinelPassword == "" && u.Has("sentinel_auth_empty_password") && u.Bool("sentinel_auth_empty_password", false):
 		u.Mistake("sentinel_auth_empty_password is not supported: for a user with nopass, give any sentinel_password")
-	case a.master == "" && !a.cluster && len(a.addrs) > 1:
+	case a.Master == "" && !a.Cluster && len(a.Addrs) > 1:
 		u.Mistake("several hosts require cluster=true, or sentinel=NAME for Sentinels")
-	case a.cluster && a.DB != 0:
+	case a.Cluster && a.DB != 0:
 		u.Mistake("a Cluster supports only database 0")
 	}
 	return a

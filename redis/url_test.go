@@ -22,45 +22,46 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redis/internal/transport"
 )
 
 func TestURL(t *testing.T) {
 	usual := Options{Prefix: "interlock:", ReplicaTimeout: time.Second}
 	with := func(change func(*Options)) Options { o := usual; change(&o); return o }
 	for url, want := range map[string]struct {
-		address
+		transport.Address
 		Options
 	}{
-		"redis://h": {address{addrs: []string{"h:6379"}}, usual},
+		"redis://h": {transport.Address{Addrs: []string{"h:6379"}}, usual},
 		"redis://u:p%40+%25@[::1]:7/3": {
-			address{addrs: []string{"[::1]:7"}, Access: redisconn.Access{User: "u", Password: "p@+%", DB: 3}}, usual,
+			transport.Address{Addrs: []string{"[::1]:7"}, Access: redisconn.Access{User: "u", Password: "p@+%", DB: 3}}, usual,
 		},
 		"redis://:p@h:1?pool_size=1&eviction=allow&fencing=counter&prefix=a%20b": {
-			address{addrs: []string{"h:1"}, Access: redisconn.Access{Password: "p", PoolSize: 1}},
+			transport.Address{Addrs: []string{"h:1"}, Access: redisconn.Access{Password: "p", PoolSize: 1}},
 			with(func(o *Options) { o.AllowEviction, o.Counter, o.Prefix = true, true, "a b" }),
 		},
 		"redis://h1,h2:7,[::1]?replicas=2&replica_timeout=250ms": {
-			address{addrs: []string{"h1:6379", "h2:7", "[::1]:6379"}, cluster: true},
+			transport.Address{Addrs: []string{"h1:6379", "h2:7", "[::1]:6379"}, Cluster: true},
 			with(func(o *Options) { o.Replicas, o.ReplicaTimeout = 2, 250*time.Millisecond }),
 		},
 		"valkey://h?username=u&password=p&db=3&protocol=3&raw_keys=true": {
-			address{addrs: []string{"h:6379"}, Access: redisconn.Access{User: "u", Password: "p", DB: 3}},
+			transport.Address{Addrs: []string{"h:6379"}, Access: redisconn.Access{User: "u", Password: "p", DB: 3}},
 			with(func(o *Options) { o.RawKeys, o.Prefix = true, "" }),
 		},
-		"redis://h1?addr=h2:7,h3:8&read_only=true&max_redirects=5": {address{addrs: []string{"h1:6379", "h2:7", "h3:8"}, cluster: true}, usual},
+		"redis://h1?addr=h2:7,h3:8&read_only=true&max_redirects=5": {transport.Address{Addrs: []string{"h1:6379", "h2:7", "h3:8"}, Cluster: true}, usual},
 		"redis://su:sp@s1:7?master_name=main&addr=s2:7&password=p": {
-			address{addrs: []string{"s1:7", "s2:7"}, master: "main", Access: redisconn.Access{Password: "p"}, sentinelUser: "su", sentinelPassword: "sp"}, usual,
+			transport.Address{Addrs: []string{"s1:7", "s2:7"}, Master: "main", Access: redisconn.Access{Password: "p"}, SentinelUser: "su", SentinelPassword: "sp"}, usual,
 		},
-		"redis://h?cluster=true": {address{addrs: []string{"h:6379"}, cluster: true}, usual},
+		"redis://h?cluster=true": {transport.Address{Addrs: []string{"h:6379"}, Cluster: true}, usual},
 		"redis://u:p@s1,s2:7/2?sentinel=main&sentinel_user=su&sentinel_password=sp": {
-			address{addrs: []string{"s1:26379", "s2:7"}, master: "main", Access: redisconn.Access{User: "u", Password: "p", DB: 2}, sentinelUser: "su", sentinelPassword: "sp"}, usual,
+			transport.Address{Addrs: []string{"s1:26379", "s2:7"}, Master: "main", Access: redisconn.Access{User: "u", Password: "p", DB: 2}, SentinelUser: "su", SentinelPassword: "sp"}, usual,
 		},
 	} {
 		u, err := driver.ParseURL(url)
 		must(t, err)
 		a, o := parse(u)
 		a.Plain = ""
-		if err := u.Check(); err != nil || !reflect.DeepEqual(a, want.address) || o != want.Options {
+		if err := u.Check(); err != nil || !reflect.DeepEqual(a, want.Address) || o != want.Options {
 			t.Errorf("%s: %+v, %+v, %v", url, a, o, err)
 		}
 	}
@@ -144,10 +145,14 @@ func FuzzURL(f *testing.F) {
 			}
 			return
 		}
-		if len(a.addrs) == 0 || o.check() != nil || a.DB < 0 || a.cluster && a.DB != 0 {
+		if len(a.Addrs) == 0 || o.check() != nil || a.DB < 0 || a.Cluster && a.DB != 0 {
 			t.Errorf("%q was accepted: %+v, %+v", s, a, o)
 		}
-		a.client(true).Close() // it must not panic
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel() // so nothing is dialled
+		if _, err := transport.Dial(canceled, &a, transport.Options{}); !errors.Is(err, context.Canceled) {
+			t.Errorf("%q: got %v from a canceled Dial", s, err)
+		}
 	})
 }
 
@@ -271,7 +276,7 @@ func TestOpenObeysCtx(t *testing.T) {
 		time.AfterFunc(50*time.Millisecond, cancel)
 		began := time.Now()
 		err := open(ctx)
-		if !errors.Is(err, lock.ErrUnavailable) || !errors.Is(err, context.Canceled) || time.Since(began) > dialTimeout {
+		if !errors.Is(err, lock.ErrUnavailable) || !errors.Is(err, context.Canceled) || time.Since(began) > 2*time.Second {
 			t.Errorf("%s: %v after %v", what, err, time.Since(began))
 		}
 		cancel()
@@ -299,8 +304,8 @@ func TestClientParametersKeepSafetySettings(t *testing.T) {
 	must(t, err)
 	a, _ := parse(u)
 	must(t, u.Check())
-	o := a.Options(dialTimeout, ioTimeout)
-	if o.MaxRetries != -1 || o.ReadTimeout != ioTimeout || o.WriteTimeout != 7*time.Second || !o.ContextTimeoutEnabled ||
+	o := a.ClientOptions()
+	if o.MaxRetries != -1 || o.ReadTimeout != transport.IOTimeout || o.WriteTimeout != 7*time.Second || !o.ContextTimeoutEnabled ||
 		o.RouteRandomly || o.ReadOnly || o.PipelinePoolSize != -1 || o.PoolSize != 3 || o.ConnMaxIdleTime != -1 {
 		t.Errorf("%+v", o)
 	}

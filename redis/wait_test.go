@@ -30,7 +30,7 @@ func TestFreeLockReachesALiveWaiter(t *testing.T) {
 			{"eight stopped", 8, func(t *testing.T, h *lock.Handle, _ []claim) { must(t, h.Release(t.Context())) }},
 			{"killed", 8, func(t *testing.T, h *lock.Handle, before []claim) {
 				for _, f := range before {
-					f.s.sub.Close()
+					f.s.conn.Sub.Close()
 				}
 				must(t, h.Release(t.Context()))
 			}},
@@ -47,7 +47,7 @@ func TestFreeLockReachesALiveWaiter(t *testing.T) {
 				before[0].free(t)
 			}},
 			{"the entry is removed by hand", 1, func(t *testing.T, h *lock.Handle, before []claim) {
-				must(t, before[0].s.client.Del(t.Context(), before[0].s.entry(before[0]).keys.Lock).Err())
+				must(t, before[0].s.conn.Redis.Del(t.Context(), before[0].s.entry(before[0]).keys.Lock).Err())
 			}},
 		} {
 			t.Run(store+"/"+c.what, func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestFreeLockReachesALiveWaiter(t *testing.T) {
 func queued(t *testing.T, s *store, name string, n int) {
 	t.Helper()
 	within(t, 10*time.Second, "the waiters to be queued", func() bool {
-		return s.client.ZCard(t.Context(), s.keyspace.Keys(name).Queue).Val() == int64(n)
+		return s.conn.Redis.ZCard(t.Context(), s.keyspace.Keys(name).Queue).Val() == int64(n)
 	})
 }
 
@@ -93,7 +93,7 @@ func queued(t *testing.T, s *store, name string, n int) {
 func TestLastMillisecond(t *testing.T) {
 	for left, most := range map[int64]time.Duration{0: 20 * time.Millisecond, 1: 20 * time.Millisecond, -1: redisconn.LookEvery, 60_000: redisconn.LookEvery} {
 		s, c := new(store), new(driver.Claim)
-		s.sub = redisconn.NewSubscription(nil, "", true, nil)
+		s.conn.Sub = redisconn.NewSubscription(nil, "", true, nil)
 		s.handleHeld(c, &claimState{wakeup: make(chan struct{})}, []any{"ID 0 owner", left, int64(0), int64(0)})
 		if c.Again <= 0 || c.Again > most || (left == -1) != (c.Left == 0) {
 			t.Errorf("PTTL %d: %v left, and the waiter looks again after %v", left, c.Left, c.Again)

@@ -1,4 +1,4 @@
-package redis
+package transport
 
 import (
 	"cmp"
@@ -16,13 +16,13 @@ import (
 )
 
 // checkReplicas checks whether locks wait for the replicas of the master at addr, and for how long.
-func (s *store) checkReplicas(ctx context.Context, master goredis.UniversalClient, addr string, found replicas.Info) []checkup.Finding {
+func (c *Client) checkReplicas(ctx context.Context, master goredis.UniversalClient, addr string, found replicas.Info) []checkup.Finding {
 	const unprotected = "after a failover the new master may lack a held lock, which allows a second holder"
-	confirmed, err := s.checkWait(ctx, master, found)
+	confirmed, err := c.checkWait(ctx, master, found)
 	switch n := len(found.Attached); {
 	case err != nil:
 		return refusedAtOpen(addr, err)
-	case n > 0 && s.replicas.required < 0:
+	case n > 0 && c.replicas.required < 0:
 		return []checkup.Finding{{
 			Grave: true, What: fmt.Sprintf("%s: locks do not wait for its %d replicas", addr, n),
 			Why: unprotected, Mend: "remove the URL parameter replicas=0",
@@ -33,7 +33,7 @@ func (s *store) checkReplicas(ctx context.Context, master goredis.UniversalClien
 	case n == 0:
 		return nil
 	}
-	slow, delay, err := replicas.Slow(found, func(n int) (string, error) { return s.sendReplicated(ctx, master, addr, n) })
+	slow, delay, err := replicas.Slow(found, func(n int) (string, error) { return c.sendReplicated(ctx, master, addr, n) })
 	if err != nil || slow == nil { // other checks report a server that refuses
 		return nil
 	}
@@ -49,10 +49,10 @@ const setAndDelete = `return redis.call('set', KEYS[1], '', 'NX') and redis.call
 
 // sendReplicated sends something that reaches the replicas of the master at addr, but changes no data.
 // It waits for n of them, and returns the master's INFO.
-func (s *store) sendReplicated(ctx context.Context, master goredis.UniversalClient, addr string, n int) (string, error) {
-	write := redisconn.Command("publish", s.channels+"doctor", "")
-	if s.cluster { // which does not replicate messages
-		write = redisconn.Command("eval", setAndDelete, 1, s.unusedKeyAt(ctx, addr))
+func (c *Client) sendReplicated(ctx context.Context, master goredis.UniversalClient, addr string, n int) (string, error) {
+	write := redisconn.Command("publish", c.o.Channels+"doctor", "")
+	if c.Cluster { // which does not replicate messages
+		write = redisconn.Command("eval", setAndDelete, 1, c.unusedKeyAt(ctx, addr))
 	}
 	wait := redisconn.Command("wait", n, replicas.WaitTimeout.Milliseconds())
 	info := redisconn.Command("info", "replication")
@@ -66,10 +66,10 @@ func (s *store) sendReplicated(ctx context.Context, master goredis.UniversalClie
 }
 
 // unusedKeyAt returns a key that no lock has, and that the Cluster's master at addr most likely serves.
-func (s *store) unusedKeyAt(ctx context.Context, addr string) (key string) {
+func (c *Client) unusedKeyAt(ctx context.Context, addr string) (key string) {
 	for i := range 1000 {
-		key = s.keyspace.Internal() + "doctor:" + strconv.Itoa(i)
-		if master, err := s.masters.MasterForKey(ctx, key); err != nil || master.Options().Addr == addr {
+		key = c.o.Keyspace.Internal() + "doctor:" + strconv.Itoa(i)
+		if master, err := c.masters.MasterForKey(ctx, key); err != nil || master.Options().Addr == addr {
 			break
 		}
 	}

@@ -1,4 +1,4 @@
-package redis
+package transport
 
 import (
 	"context"
@@ -75,8 +75,8 @@ func refusesWait(found replicas.Info, err error) bool {
 
 // checkWait returns an error if a master with these replicas needs WAIT, and refuses it. If INFO hides
 // some, confirmed says how many replicas there are. It is -1 if the server lacks WAIT.
-func (s *store) checkWait(ctx context.Context, master goredis.UniversalClient, found replicas.Info) (confirmed int, _ error) {
-	required, expected := s.replicas.required, 0
+func (c *Client) checkWait(ctx context.Context, master goredis.UniversalClient, found replicas.Info) (confirmed int, _ error) {
+	required, expected := c.replicas.required, 0
 	if found.Hidden > 0 { // WAIT 0 would count only those that have acknowledged already
 		expected = found.Responsive() + found.Hidden
 	}
@@ -96,17 +96,17 @@ func (s *store) checkWait(ctx context.Context, master goredis.UniversalClient, f
 }
 
 // rememberReplicas is checkWait for the handshake with the master at addr, which has answered info.
-func (s *store) rememberReplicas(ctx context.Context, master goredis.UniversalClient, addr, info string) error {
+func (c *Client) rememberReplicas(ctx context.Context, master goredis.UniversalClient, addr, info string) error {
 	found := replicas.ParseInfo(info)
-	confirmed, err := s.checkWait(ctx, master, found)
-	s.replicas.master(addr).Remember(found, confirmed)
+	confirmed, err := c.checkWait(ctx, master, found)
+	c.replicas.master(addr).Remember(found, confirmed)
 	return err
 }
 
 // checkSlots returns an error if a master refuses to list the replicas to a user's ClusterClient, which
 // itself needs only CLUSTER SHARDS.
-func (s *store) checkSlots(ctx context.Context, master *goredis.Client) error {
-	if s.replicas.required < 0 || s.owned != nil || !s.cluster {
+func (c *Client) checkSlots(ctx context.Context, master *goredis.Client) error {
+	if c.replicas.required < 0 || c.owned != nil || !c.Cluster {
 		return nil
 	}
 	if err := master.ClusterSlots(ctx).Err(); goredis.HasErrorPrefix(err, "NOPERM") { //nolint:staticcheck // the check of the replicas sends this command
@@ -116,11 +116,11 @@ func (s *store) checkSlots(ctx context.Context, master *goredis.Client) error {
 }
 
 // checkSentinels returns an error if the Sentinels of a URL refuse to list the replicas, or are silent.
-func (s *store) checkSentinels(ctx context.Context) error {
-	if s.replicas.required < 0 || s.replicas.sentinels == nil {
+func (c *Client) checkSentinels(ctx context.Context) error {
+	if c.replicas.required < 0 || c.replicas.sentinels == nil {
 		return nil
 	}
-	switch err := s.replicas.sentinels.Check(ctx); {
+	switch err := c.replicas.sentinels.Check(ctx); {
 	case redisconn.NotPermitted(err):
 		return &noCheckError{"ask the Sentinels for the master's replicas", "+sentinel|replicas to sentinel_user", withoutReplicas, err}
 	case err == nil || redisconn.Answered(err):

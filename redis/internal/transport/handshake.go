@@ -1,4 +1,4 @@
-package redis
+package transport
 
 import (
 	"cmp"
@@ -18,22 +18,24 @@ import (
 	"github.com/interlock-go/lock/redis/internal/replicas"
 )
 
+var errClusterNode = fmt.Errorf("%w: server is a Cluster node: add the URL parameter cluster=true, or use a ClusterClient", driver.ErrUnsupported)
+
 // handshake checks, when the Locker is opened, whether the server can keep locks. It refuses a server
 // that may evict keys, a replica, a Sentinel, a Cluster node without a ClusterClient, and a user that
 // lacks a right that the locks or their safety checks need. hooked says that the client may have hooks.
-func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
-	clusterClient := s.masters != nil
-	info, err := checkNode(ctx, s.client, o)
+func (c *Client) handshake(ctx context.Context, o Options, hooked bool) error {
+	clusterClient := c.masters != nil
+	info, err := checkNode(ctx, c.Redis, o)
 	if err != nil {
 		return err
 	}
 	mode := redisconn.Mode(info) // "" if INFO is forbidden or does not report it
 	assumeCluster := mode == "" && clusterClient
-	s.cluster = mode == "cluster" || assumeCluster
-	s.sharded = s.cluster
+	c.Cluster = mode == "cluster" || assumeCluster
+	c.Sharded = c.Cluster
 	if mode == "" && !clusterClient {
 		var role string
-		mode, role = redisconn.Hello(ctx, s.client)
+		mode, role = redisconn.Hello(ctx, c.Redis)
 		if role == "replica" && mode != "cluster" {
 			return fmt.Errorf("%w: %w: connect to its master, or through Sentinels", driver.ErrUnavailable, checkup.ErrReplica)
 		}
@@ -44,56 +46,56 @@ func (s *store) handshake(ctx context.Context, o Options, hooked bool) error {
 		return fmt.Errorf("%w: %s", driver.ErrUnsupported, redisconn.IsSentinel)
 	case mode == "cluster" && !clusterClient:
 		return errClusterNode
-	case clusterClient && knownNonCluster && s.masters.Options().ReadOnly:
+	case clusterClient && knownNonCluster && c.masters.Options().ReadOnly:
 		// PUBLISH on the master does not count subscribers on a replica, so waiters would
 		// be taken for dead.
 		return fmt.Errorf("%w: a client that routes to replicas would miss release notifications: turn ReadOnly, RouteByLatency and RouteRandomly off", driver.ErrUnsupported)
 	}
 	if clusterClient {
-		if err := s.checkMasters(ctx, o); err != nil {
+		if err := c.checkMasters(ctx, o); err != nil {
 			return err
 		}
 	}
-	if redisconn.InfoField(info, "role") == "slave" && !s.cluster { // every Take would wait for ever
+	if redisconn.InfoField(info, "role") == "slave" && !c.Cluster { // every Take would wait for ever
 		return fmt.Errorf("%w: %w: connect to its master %s:%s, or through Sentinels", driver.ErrUnavailable, checkup.ErrReplica,
 			redisconn.InfoField(info, "master_host"), redisconn.InfoField(info, "master_port"))
 	}
 	if contract.IsReadOnly(ctx) {
 		return nil // Checkup reports missing rights
 	}
-	if s.cannotAsk.Load() {
+	if c.cannotAsk.Load() {
 		return fmt.Errorf("%w: insufficient ACL rights: grant +asking, or locks are lost while their hash slot migrates", lock.ErrRefused)
 	}
 	if hooked {
-		if err := redisconn.CheckHooks(ctx, s.client, s.keyspace.Internal()); err != nil {
+		if err := redisconn.CheckHooks(ctx, c.Redis, c.o.Keyspace.Internal()); err != nil {
 			return err
 		}
 	}
 	if !clusterClient {
-		if err := cmp.Or(s.rememberReplicas(ctx, s.client, "", info), s.checkSentinels(ctx)); err != nil {
+		if err := cmp.Or(c.rememberReplicas(ctx, c.Redis, "", info), c.checkSentinels(ctx)); err != nil {
 			return err
 		}
-		s.reachReplicas(ctx, info)
+		c.reachReplicas(ctx, info)
 	}
-	s.pollOnly, err = redisconn.CheckRights(ctx, s.client, s.keyspace.Internal(), s.channels, o.Counter)
-	s.pollOnly = s.pollOnly || o.RawKeys
+	c.PollOnly, err = redisconn.CheckRights(ctx, c.Redis, c.o.Keyspace.Internal(), c.o.Channels, o.Counter)
+	c.PollOnly = c.PollOnly || c.o.Keyspace.Raw
 	if !clusterClient && goredis.HasErrorPrefix(err, "MOVED") {
 		return errClusterNode
 	}
 	if err == nil && !clusterClient {
-		s.sharded, err = redisconn.CrossSlot(ctx, s.client, s.keyspace.Internal())
+		c.Sharded, err = redisconn.CrossSlot(ctx, c.Redis, c.o.Keyspace.Internal())
 	}
 	return err
 }
 
-// reachReplicas lets the store ask the replicas behind a user's client with Sentinels, if it can.
-func (s *store) reachReplicas(ctx context.Context, info string) {
-	client, ok := redisconn.Unwrap(s.client).(*goredis.Client)
-	if !ok || s.owned != nil || !s.replicas.failsOver || s.replicas.required < 0 {
+// reachReplicas lets the Client ask the replicas behind a user's client with Sentinels, if it can.
+func (c *Client) reachReplicas(ctx context.Context, info string) {
+	client, ok := redisconn.Unwrap(c.Redis).(*goredis.Client)
+	if !ok || c.owned != nil || !c.replicas.failsOver || c.replicas.required < 0 {
 		return
 	}
 	if direct := redisconn.DirectOptions(ctx, client, info); direct != nil {
-		s.replicas.unlisted = replicas.NewUnlisted(func(ctx context.Context, addr string) (string, error) {
+		c.replicas.unlisted = replicas.NewUnlisted(func(ctx context.Context, addr string) (string, error) {
 			return redisconn.InfoOf(ctx, direct, addr)
 		})
 	}
@@ -101,21 +103,21 @@ func (s *store) reachReplicas(ctx context.Context, info string) {
 
 // checkMasters refuses a ClusterClient if any of its masters may evict locks or cannot be checked. It
 // also records whether a master forbids ASKING.
-func (s *store) checkMasters(ctx context.Context, o Options) error {
-	return redisconn.ForEachMaster(ctx, s.masters, func(ctx context.Context, node *goredis.Client) error {
+func (c *Client) checkMasters(ctx context.Context, o Options) error {
+	return redisconn.ForEachMaster(ctx, c.masters, func(ctx context.Context, node *goredis.Client) error {
 		info, err := checkNode(ctx, node, o)
 		if err == nil && !contract.IsReadOnly(ctx) {
-			err = cmp.Or(s.rememberReplicas(ctx, node, node.Options().Addr, info), s.checkSlots(ctx, node))
+			err = cmp.Or(c.rememberReplicas(ctx, node, node.Options().Addr, info), c.checkSlots(ctx, node))
 		}
 		if _, cannotCheck := errors.AsType[*noCheckError](err); cannotCheck || errors.Is(err, driver.ErrUnsupported) {
 			return err
 		}
-		if err == nil && s.cluster {
+		if err == nil && c.Cluster {
 			asking := redisconn.Command("asking")
 			next := redisconn.Command("time") // uses up ASKING, which lasts for one command
 			redisconn.Send(ctx, node, &asking, &next)
 			if goredis.HasErrorPrefix(asking.Err(), "NOPERM") {
-				s.cannotAsk.Store(true)
+				c.cannotAsk.Store(true)
 			}
 		}
 		return nil // the other masters can serve while this node is down
@@ -153,7 +155,7 @@ func checkNode(ctx context.Context, node goredis.Cmdable, o Options) (info strin
 	case redisconn.NotPermitted(err):
 		return "", errNoInfo(!o.AllowEviction, o.Replicas >= 0, err)
 	case err != nil:
-		return "", classifyError(err)
+		return "", redisconn.Explain(err)
 	case o.AllowEviction:
 		return info, nil
 	}
@@ -161,19 +163,19 @@ func checkNode(ctx context.Context, node goredis.Cmdable, o Options) (info strin
 }
 
 // recheckEviction checks the eviction policy again after the subscription has reconnected, perhaps
-// to a different server. It is for a user's client, whose new connections the store cannot check.
-func (s *store) recheckEviction(ctx context.Context) {
+// to a different server. It is for a user's client, whose new connections the Client cannot check.
+func (c *Client) recheckEviction(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	info, err := s.client.Info(ctx).Result()
+	info, err := c.Redis.Info(ctx).Result()
 	if err != nil {
 		return // the next check, or a lock's own request, will find the problem
 	}
 	err = redisconn.CheckEviction(info)
 	if err != nil {
-		s.evicts.Store(&err)
+		c.evicts.Store(&err)
 	} else {
-		s.evicts.Store(nil)
+		c.evicts.Store(nil)
 	}
 }
 
@@ -181,7 +183,7 @@ func (s *store) recheckEviction(ctx context.Context) {
 func runWithContext(ctx context.Context, f func() error) error {
 	err := await.Err(ctx, f)
 	if ctx.Err() != nil {
-		return classifyError(err)
+		return redisconn.Explain(err)
 	}
 	return err
 }

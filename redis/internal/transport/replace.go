@@ -1,4 +1,4 @@
-package redis
+package transport
 
 import (
 	"context"
@@ -14,27 +14,27 @@ import (
 const timeoutAfter = 500 * time.Millisecond
 
 // findMaster makes the client look for a new master. The Sentinels of a URL have been asked already.
-func (s *store) findMaster(ctx context.Context) {
+func (c *Client) findMaster(ctx context.Context) {
 	switch {
-	case s.masters != nil:
-		s.masters.ReloadState(ctx)
-	case s.owned == nil:
-		s.replaceConnections()
+	case c.masters != nil:
+		c.masters.ReloadState(ctx)
+	case c.owned == nil:
+		c.replaceConnections()
 	}
 }
 
 // replaceConnections acts on a timeout on a user's client. go-redis drops only the connection
 // that timed out, and each of the others would cost another renewal.
-func (s *store) replaceConnections() {
+func (c *Client) replaceConnections() {
 	// A dial makes a client ask its Sentinels, and drop its connections if the master has changed. By
 	// itself it listens to one Sentinel, which may have failed with the master.
-	client, ok := redisconn.Unwrap(s.client).(*goredis.Client)
-	if !ok || client.Options().Addr != redisconn.FailoverAddr || s.askingSentinels.Swap(true) {
+	client, ok := redisconn.Unwrap(c.Redis).(*goredis.Client)
+	if !ok || client.Options().Addr != redisconn.FailoverAddr || c.askingSentinels.Swap(true) {
 		return
 	}
 	go func() {
-		defer s.askingSentinels.Store(false)
-		ctx, cancel := context.WithTimeout(s.life, 4*dialer.CallbackTimeout) // the client may retry a silent Sentinel
+		defer c.askingSentinels.Store(false)
+		ctx, cancel := context.WithTimeout(c.life, 4*dialer.CallbackTimeout) // the client may retry a silent Sentinel
 		defer cancel()
 		if conn, err := client.Options().Dialer(ctx, "tcp", redisconn.FailoverAddr); err == nil {
 			_ = conn.Close()
