@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // If several callers ask at once, each may win a minority. One of them must still get the lock,
@@ -38,11 +39,11 @@ func (v *vote) ageRivals(sent driver.Instant) {
 
 // isHeld reports whether a rival holds the lock, rather than competes for it. The entries of a
 // competitor change with each of its rounds.
-func (v *vote) isHeld(clocks *clockCheck) bool {
+func (v *vote) isHeld(clocks *voters.Comparison) bool {
 	s := v.h.s
 	unknown := len(s.nodes) - len(v.left) // servers on which a holder may have, or have had, the lock
 	for i := range s.nodes {
-		if v.yes&(1<<i) != 0 && s.clocks.steady(clocks, i) {
+		if v.yes&(1<<i) != 0 && s.clocks.Steady(clocks, i) {
 			unknown--
 		}
 	}

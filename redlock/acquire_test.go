@@ -10,6 +10,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 func askOne(ctx context.Context, r *round, server int) {
@@ -62,7 +63,7 @@ func TestAcquire_DeadlineAtTheServer_IsTheNodeTimeout(t *testing.T) {
 	s := openStore(t, urlOf(ss.addrs(), "quarantine=off")).(*store)
 	_, sent, err := s.nodes[0].acquire(expect.Context(t), s.newRound(newTakes(s, 1)).operations, false)
 	must(t, err)
-	uncertainty := time.Since(began) + clockSlack // of our reading of the server's clock
+	uncertainty := time.Since(began) + voters.ClockSlack // of our reading of the server's clock
 	if left := time.Until(time.UnixMilli(sent.latest)); left > s.o.NodeTimeout+uncertainty {
 		t.Errorf("the request is valid for another %v, want at most %v", left, s.o.NodeTimeout)
 	}

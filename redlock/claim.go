@@ -8,6 +8,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ctxvalues"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // claimState is the Data of a claim. It tracks what each server stores for the claim. Requests for
@@ -94,7 +95,7 @@ func (s *store) stateOf(c *driver.Claim) *claimState {
 	if h == nil {
 		h = &claimState{
 			s: s, keys: s.keysOf(c.Name), shared: c.Others == driver.Any, id: c.ID, owner: c.Owner,
-			arrival: s.clocks.now(), nodes: make([]nodeState, len(s.nodes)),
+			arrival: s.clocks.Now(), nodes: make([]nodeState, len(s.nodes)),
 		}
 		c.Data = h
 	}
@@ -104,7 +105,7 @@ func (s *store) stateOf(c *driver.Claim) *claimState {
 // begin records a new request to the given servers, and returns its number. Until the grant that
 // is the time, so that an entry shows since when the lock is held. Later copies count on from there.
 func (h *claimState) begin(ttl time.Duration, to []int) (number int64) {
-	now := h.s.clocks.now()
+	now := h.s.clocks.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.number++
@@ -127,7 +128,7 @@ func (h *claimState) begin(ttl time.Duration, to []int) (number int64) {
 // extendExpiry notes that a request may make the lock live for ttl. h.mu is held.
 func (h *claimState) extendExpiry(ttl time.Duration) {
 	ttl = max(ttl, redisconn.QueueLife+offerTTL) // of a forgotten place in the queue
-	end := driver.Now().Add(ttl + h.s.roundTimeout() + h.s.o.NodeTimeout + clocksApart)
+	end := driver.Now().Add(ttl + h.s.roundTimeout() + h.s.o.NodeTimeout + voters.MaxSkew)
 	if end.Sub(h.expiry) > 0 {
 		h.expiry = end
 	}

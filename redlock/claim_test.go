@@ -8,11 +8,12 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // offlineClaim returns a claim on a store that sends nothing. The test records the servers' answers.
 func offlineClaim(t *testing.T, servers int) (*store, *claimState) {
-	s := &store{quorum: servers/2 + 1, clocks: newClocks(servers, time.Minute), life: t.Context()}
+	s := &store{quorum: servers/2 + 1, clocks: new(voters.Clocks), life: t.Context()}
 	s.workers = workerpool.New(s.life, func(job func()) { job() })
 	s.sweepDeadline = &sharedDeadline{life: s.life, after: time.Second}
 	for i := range servers {

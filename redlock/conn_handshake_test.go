@@ -61,13 +61,3 @@ func TestOpen_ServerMayEvict_IsRefused(t *testing.T) {
 		t.Errorf("got %v, want ErrUnsupported", err)
 	}
 }
-
-func TestSyncsEveryWrite_OneSettingIsWeaker_IsFalse(t *testing.T) {
-	for key, weaker := range map[string]string{"appendonly": "no", "appendfsync": "everysec", "no-appendfsync-on-rewrite": "yes"} {
-		config := map[string]string{"appendonly": "yes", "appendfsync": "always"}
-		config[key] = weaker
-		if syncsEveryWrite(config) {
-			t.Errorf("%s %s counts as durable", key, weaker)
-		}
-	}
-}

@@ -74,13 +74,13 @@ func (s *store) Resume(ctx context.Context, c *driver.Claim) {
 		return parseFound(answers[0]), nil
 	})
 	// Its requests must supersede those of earlier processes, also at servers that did not answer.
-	h.number, h.wasHeld, h.resumed = s.clocks.now(), true, true
+	h.number, h.wasHeld, h.resumed = s.clocks.Now(), true, true
 	var left []time.Duration
 	var failed []error
 	for i, e := range entries {
 		h.nodes[i] = nodeState{number: e.number, presence: maybePresent}
 		if errs[i] != nil {
-			h.nodes[i].findErr = s.nodes[i].classifyError(errs[i])
+			h.nodes[i].findErr = s.nodes[i].Classify(errs[i])
 			failed = append(failed, h.nodes[i].findErr)
 		} else if e.number > 0 {
 			h.number, h.arrival, h.owner, left = max(h.number, e.number), e.arrival, e.owner, append(left, e.left)
@@ -132,7 +132,7 @@ func (h *claimState) renewalTTL(ttl time.Duration) time.Duration {
 func (s *store) Namespace() string {
 	db := 0
 	for _, n := range s.nodes {
-		db = max(db, n.client.theirs.Options().DB)
+		db = max(db, n.Client.Theirs.Options().DB)
 	}
 	return s.keyspace.Namespace(db)
 }

@@ -9,16 +9,8 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
-
-// classifyError names the server in an error of its client, and marks the error as temporary
-// or not.
-func (n *node) classifyError(err error) error {
-	return fmt.Errorf("%s: %w", n.addr, redisconn.Explain(err))
-}
-
-// errReplica is temporary, since a switchover passes through it. Only Open refuses a replica.
-var errReplica = fmt.Errorf("%w: Redlock needs independent masters", redisconn.ErrReplica)
 
 // quorumError returns one error for all servers' errors. It is ErrUnavailable unless all are
 // permanent, and leave no majority.
@@ -45,14 +37,6 @@ func duplicateServerError(a, b string) error {
 	return fmt.Errorf("%w: %s and %s are addresses of one server; list each server once", driver.ErrInvalid, a, b)
 }
 
-// handshakeError is an error of OnConnect. It has no Unwrap: of such an error, go-redis keeps
-// only what it wraps.
-type handshakeError struct{ why error }
-
-func (r *handshakeError) Error() string { return r.why.Error() }
-
-func (r *handshakeError) Is(target error) bool { return errors.Is(r.why, target) }
-
 // notExecutedError says that the server did not carry out a request.
 type notExecutedError struct{ why error }
 
@@ -63,8 +47,7 @@ func (e *notExecutedError) Unwrap() error { return e.why }
 // unsent reports whether the server surely did not carry out the request.
 func unsent(err error) bool {
 	var none *notExecutedError
-	var refused *handshakeError
-	return errors.As(err, &none) || errors.As(err, &refused) || redisconn.Unsent(err)
+	return errors.As(err, &none) || voters.IsRefused(err) || redisconn.Unsent(err)
 }
 
 func notWritten(err error) bool {

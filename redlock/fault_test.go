@@ -275,26 +275,6 @@ func TestReleasedIsFreeWithoutAMinority(t *testing.T) {
 	}
 }
 
-// A restart loses nothing only if the run before it wrote each change to disk, and the new one
-// read them.
-func TestDurableIsSaidByBothRuns(t *testing.T) {
-	t.Parallel()
-	c := admin(t, start(t, 1, testserver.RedisOptions{})[0].Addr())
-	var last string
-	for i, run := range []struct {
-		durable string
-		kept    bool
-	}{{"0", false}, {"1", false}, {"1", true}, {"0", false}, {"1", false}} {
-		mark, err := c.Eval(t.Context(), markScript, []string{"mark"}, i, run.durable, 0).Text()
-		must(t, err)
-		if kept := since(mark) == last; kept != run.kept {
-			t.Errorf("run %d kept the data of the one before: %v", i, kept)
-		}
-		last = since(mark)
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func TestRenew_MajorityIsSilent_SaysSo(t *testing.T) {
 	t.Parallel()
 	ps, via := proxies(t, start(t, 3, testserver.RedisOptions{}).addrs())

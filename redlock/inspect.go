@@ -115,7 +115,7 @@ func (s *store) inspect(ctx context.Context, name string) (entries []driver.Entr
 	var waiting []driver.Entry
 	silent := len(s.nodes)
 	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
-		all, err := s.keyspace.Inspect(ctx, n.client, name)
+		all, err := s.keyspace.Inspect(ctx, n.Client, name)
 		for len(all) > 0 && !all[0].Waits {
 			b.add(all[0])
 			all = all[1:]
@@ -165,7 +165,7 @@ func (s *store) list(ctx context.Context, prefix string) (entries []driver.Entry
 	var b ballot
 	var answered atomic.Int32
 	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
-		for e, err := range s.keyspace.List(ctx, n.client, prefix) {
+		for e, err := range s.keyspace.List(ctx, n.Client, prefix) {
 			if err != nil {
 				return err
 			}
@@ -192,7 +192,7 @@ func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 			released.CompareAndSwap(false, marked)
 			return err
 		}
-		err := s.keyspace.Revoke(ctx, n.client, e)
+		err := s.keyspace.Revoke(ctx, n.Client, e)
 		if errors.Is(err, driver.ErrTaken) {
 			others.Add(1)
 			return errors.New("the holder has no entry on this server")

@@ -8,40 +8,28 @@ import (
 	"sync/atomic"
 	"time"
 
-	goredis "github.com/redis/go-redis/v9"
-
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // node is one server.
 type node struct {
+	*voters.Server
 	s             *store
-	i             int // its index in store.nodes
-	addr          string
-	mark          string // the key of the server's mark: see quarantine
+	i             int    // its index in store.nodes
+	mark          string // the key of the server's mark
 	channels      string
-	client        *client
 	sub           *redisconn.Subscription
-	quarantine    *quarantine
 	sweeper       *sweeper
-	allowEviction bool        // a server that may evict locks is accepted
-	unmarked      atomic.Bool // a read-only store found no mark of this run, so no quarantine has begun
 	cannotPublish atomic.Bool // the user may not publish there, so waiters poll
 }
 
-// newNode returns the node for the server of theirs. handshake checks the server on each new
-// connection. That finds every restart, since no connection outlives one.
-func (s *store) newNode(i int, theirs *goredis.Client) *node {
-	o := s.o
+func (s *store) newNode(i int) *node {
 	prefix := s.keyspace.Internal()
-	n := &node{
-		s: s, i: i, addr: theirs.Options().Addr, mark: prefix + markKey, channels: prefix + channelPrefix, allowEviction: o.AllowEviction,
-		quarantine: newQuarantine(o.MaxTTL, o.Quarantine == On),
-	}
+	n := &node{Server: s.servers.Servers[i], s: s, i: i, mark: prefix + markKey, channels: prefix + channelPrefix}
 	n.sweeper = newSweeper(n)
-	n.client = newClient(theirs, o.NodeTimeout, func(ctx context.Context, c *goredis.Conn) error { return n.handshake(ctx, c, s.readOnly) })
-	n.sub = redisconn.NewSubscription(n.client, n.channels, true, nil)
+	n.sub = redisconn.NewSubscription(n.Client, n.channels, true, nil)
 	return n
 }
 
@@ -94,7 +82,7 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 	}
 	r := lockScript.Run(1+len(operations), args...)
 	r.Repeatable = t.written != nil // in the next round
-	n.client.send(ctx, &r, len(operations) > 0 && operations[0].op == opRenew)
+	n.Client.Send(ctx, &r, len(operations) > 0 && operations[0].op == opRenew)
 	if r.Err() != nil {
 		return nil, 0, redisconn.OutOfTime(ctx, r.Err())
 	}
@@ -111,7 +99,7 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 	us, _ := answers[0].(int64)
 	clock = time.Duration(us) * time.Microsecond
 	if t.written != nil {
-		n.quarantine.observeClock(sample{t.sent, driver.Now(), clock})
+		n.Quarantine.ObserveClock(voters.Sample{Sent: t.sent, Got: driver.Now(), Clock: clock})
 	}
 	return answers[1:], clock, nil
 }
@@ -127,7 +115,7 @@ func (n *node) execTimed(wanted context.Context, t *conditions, operations []ope
 		stop()
 		stop = time.AfterFunc(timeout, cancel).Stop
 		t.sent = driver.Now()
-		t.latest = n.quarantine.after(t.sent, timeout+clockSlack)
+		t.latest = n.Quarantine.After(t.sent, timeout+voters.ClockSlack)
 	}
 	answers, _, err := n.exec(ctx, t, operations)
 	stop()
@@ -143,5 +131,5 @@ func (n *node) execTimed(wanted context.Context, t *conditions, operations []ope
 func (n *node) close() error {
 	n.sweeper.close()
 	n.sub.Close()
-	return n.client.Close()
+	return n.Client.Close()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ctxvalues"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // poll calls ask for all servers at once. It returns when decided says that the missing
@@ -132,7 +133,7 @@ func (s *store) askMajority(ctx context.Context, ask func(context.Context, *node
 	errs := s.askAll(ctx, ask)
 	for i, err := range errs {
 		if err != nil {
-			errs[i] = fmt.Errorf("%s: %w", s.nodes[i].addr, err)
+			errs[i] = fmt.Errorf("%s: %w", s.nodes[i].Addr, err)
 		}
 	}
 	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
@@ -151,11 +152,14 @@ func (s *store) askMajority(ctx context.Context, ask func(context.Context, *node
 // maxServers is the number of bits in vote.yes.
 const maxServers = 64
 
+// quorumOf returns how many of the configured servers are a majority, whether they are reachable or not.
+func quorumOf(servers int) int { return servers/2 + 1 }
+
 // majority reports whether the servers in yes, given as bits, are a majority. A server
 // whose clock jumped has no vote.
-func (s *store) majority(yes uint64, j *clockCheck) bool {
+func (s *store) majority(yes uint64, j *voters.Comparison) bool {
 	for i := range s.nodes {
-		if yes&(1<<i) != 0 && !s.clocks.steady(j, i) {
+		if yes&(1<<i) != 0 && !s.clocks.Steady(j, i) {
 			yes &^= 1 << i
 		}
 	}
@@ -170,7 +174,7 @@ func (s *store) votes(yes uint64) (n int) {
 			continue
 		}
 		alreadyCounted := slices.ContainsFunc(s.nodes[:i], func(other *node) bool {
-			return yes&(1<<other.i) != 0 && other.quarantine.is(at.quarantine)
+			return yes&(1<<other.i) != 0 && other.Quarantine.Is(at.Quarantine)
 		})
 		if !alreadyCounted {
 			n++

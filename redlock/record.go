@@ -81,13 +81,13 @@ func (s *store) readReplicas(ctx context.Context, name string, removal bool) *re
 	r := &recordReplicas{s: s, keys: s.keyspace.Keys(name)}
 	replicas, errs := s.gather(ctx, func(ctx context.Context, n *node) (c recordReplica, err error) {
 		read, mark := r.keys.ReadRecord(), redisconn.Command("get", n.mark)
-		redisconn.Send(ctx, n.client, &read, &mark)
+		redisconn.Send(ctx, n.Client, &read, &mark)
 		c.Record, err = redisconn.ParseRecord(&read)
 		if c.malformed = removal && errors.Is(err, redisconn.ErrMalformedRecord); c.malformed {
 			err = nil
 		}
 		var known string
-		if known, c.doubt = n.quarantine.vote(); c.doubt == nil && s.o.Quarantine == On && mark.Val() != known {
+		if known, c.doubt = n.Quarantine.Vote(); c.doubt == nil && s.o.Quarantine == On && mark.Val() != known {
 			c.doubt = fmt.Errorf("%w: server was restarted or flushed", driver.ErrUnavailable)
 		}
 		return c, err
@@ -109,9 +109,9 @@ func (r *recordReplicas) check() error {
 	for i, c := range r.replicas {
 		switch n := r.s.nodes[i]; {
 		case c.err != nil:
-			failed = append(failed, n.classifyError(c.err))
+			failed = append(failed, n.Classify(c.err))
 		case c.doubt != nil:
-			doubts = append(doubts, n.classifyError(c.doubt))
+			doubts = append(doubts, n.Classify(c.doubt))
 		default:
 			voters |= 1 << i
 		}
@@ -133,7 +133,7 @@ func (r *recordReplicas) write(ctx context.Context, record redisconn.Record) err
 			return c.err
 		}
 		raise := r.keys.RaiseRecord(record)
-		n.client.send(ctx, &raise, false)
+		n.Client.Send(ctx, &raise, false)
 		_, err := redisconn.ParseRecord(&raise)
 		return err
 	})
@@ -143,7 +143,7 @@ func (r *recordReplicas) write(ctx context.Context, record redisconn.Record) err
 		if err == nil {
 			stored |= 1 << i
 		} else {
-			failed = append(failed, s.nodes[i].classifyError(err))
+			failed = append(failed, s.nodes[i].Classify(err))
 		}
 	}
 	if s.votes(stored) >= s.quorum {

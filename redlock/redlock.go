@@ -53,6 +53,7 @@ import (
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // Options are the settings for [New]. The zero value is ready to use.
@@ -184,14 +185,19 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	for _, c := range clients {
 		urltls.LoadSystemCAs(ctx, c.Options().TLSConfig)
 	}
-	s := &store{o: o, quorum: len(clients)/2 + 1, clocks: newClocks(len(clients), o.MaxTTL), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
+	s := &store{o: o, quorum: quorumOf(len(clients)), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
 	s.keyspace = keyspace
 	s.counter = lockKeys{lock: keyspace.Internal() + counterKey}
 	s.life, s.stop = context.WithCancel(context.Background())
 	s.workers = workerpool.New(s.life, func(job func()) { job() })
 	s.sweepDeadline = &sharedDeadline{life: s.life, after: max(minorityWait, o.NodeTimeout/4)}
-	for i, c := range clients {
-		s.nodes = append(s.nodes, s.newNode(i, c))
+	s.servers = voters.NewGroup(clients, voters.Config{
+		MarkKey: keyspace.Internal() + markKey, MaxTTL: o.MaxTTL, Timeout: o.NodeTimeout,
+		Quarantine: o.Quarantine == On, AllowEviction: o.AllowEviction, ReadOnly: s.readOnly,
+	})
+	s.clocks = s.servers.Clocks
+	for i := range clients {
+		s.nodes = append(s.nodes, s.newNode(i))
 		s.all = append(s.all, i)
 	}
 	log := contract.ChooseLogger(ctx, o.Logger)
@@ -206,7 +212,7 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 		log.Warn("lock: Redlock has an even number of servers; one fewer would tolerate as many failures", "servers", len(clients))
 	}
 	if !s.readOnly {
-		go s.watch()
+		go s.servers.Watch(s.life)
 	}
 	return s, nil
 }

@@ -8,6 +8,35 @@ import (
 	"github.com/interlock-go/lock/driver"
 )
 
+// freeLua removes only the claim's own entry, and not if a later request wrote it.
+const freeLua = `
+local function remove(id)
+  if shared then
+    dropReader(id)
+    syncLock()
+    offer(not shared) -- even to a writer that polls, or new readers would starve it
+  else
+    held = nil
+    redis.call('DEL', lock)
+    if not raw then -- other libraries only poll, and would starve
+      offer()
+    end
+  end
+end
+
+local function free(id, number, final)
+  local waited, own = final and dequeue(id), find(id)
+  local last = parse(own or '')
+  if own and last <= number and (final or last > 0) then -- an offer is not yielded
+    remove(id)
+    return 1
+  elseif waited and shared then
+    offer() -- to the readers behind it
+  end
+  return 0
+end
+`
+
 // release hands the claims to the sweepers. It returns when each claim is freed on a majority (see
 // finishRelease), or ctx is done.
 func (s *store) release(ctx context.Context, claims []*driver.Claim) {

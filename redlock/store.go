@@ -10,8 +10,10 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/contract"
+	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 
 // store is the [driver.Store] of several servers.
@@ -21,8 +23,9 @@ type store struct {
 	counter  lockKeys
 	slots    slot.Numbered
 	nodes    []*node
-	quorum   int // a majority of the configured servers, reachable or not
-	clocks   *clocks
+	servers  *voters.Group
+	clocks   *voters.Clocks // of those servers
+	quorum   int
 	owned    func() error
 	all      []int        // the indexes of all nodes
 	waits    atomic.Bool  // there has been a waiter, so there are subscriptions
@@ -42,6 +45,7 @@ type store struct {
 var (
 	_ driver.Waiter      = (*store)(nil)
 	_ contract.Pipelined = (*store)(nil)
+	_ checkup.Patient    = (*store)(nil)
 )
 
 // Traits implements [driver.Store].
@@ -66,7 +70,7 @@ func (s *store) Traits() driver.Traits {
 func (s *store) MaxCalls(string) int {
 	calls := 16
 	for _, n := range s.nodes {
-		calls = min(calls, n.client.base.Options().PoolSize-2)
+		calls = min(calls, n.Client.PoolSize()-2)
 	}
 	return calls
 }
@@ -103,6 +107,11 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 	do(s.release, frees)
 	do(s.renew, renews)
 	others.Wait()
+}
+
+// Checkup implements [checkup.Patient].
+func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
+	return s.servers.Checkup(ctx)
 }
 
 // closeTimeout is how long Close waits for servers that hang.

@@ -20,7 +20,7 @@ func TestQuarantine_EndsWhileTheLockerIsIdle_Long(t *testing.T) {
 	must(t, admin(t, ss[1].Addr()).FlushAll(t.Context()).Err())
 	for _, addr := range ss.addrs() {
 		c := admin(t, addr)
-		within(t, 4*watchInterval, addr+" has a mark", func() bool { return c.Exists(t.Context(), "interlock:~mark").Val() == 1 })
+		within(t, 20*time.Second, addr+" has a mark", func() bool { return c.Exists(t.Context(), "interlock:~mark").Val() == 1 })
 	}
 	time.Sleep(3 * time.Second) // the quarantine
 	tryLock(t, l, "n")

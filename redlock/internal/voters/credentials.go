@@ -1,4 +1,4 @@
-package redlock
+package voters
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package redlock
+package voters
 
 import (
 	"cmp"
@@ -15,23 +15,23 @@ import (
 // watchInterval is how long a restart, a flush or a clock jump goes unseen by an idle Locker.
 const watchInterval = 5 * time.Second
 
-// watch looks at the servers while no request for a lock does. A quarantine counts from the moment
+// Watch looks at the servers until life ends, while no request for a lock does. A quarantine counts from the moment
 // when a Locker finds its cause, so without this it would begin just when a lock is wanted.
 //
 // A server's uptime cannot take the place of that moment. It counts by the wall clock, so a
 // machine whose clock is set forward after its start seems to have run for long. Nor does it show
 // a flush or a promotion.
-func (s *store) watch() {
+func (g *Group) Watch(life context.Context) {
 	for {
 		began := driver.Now()
 		select {
 		case <-time.After(watchInterval):
-		case <-s.life.Done():
+		case <-life.Done():
 			return
 		}
-		for _, n := range s.nodes {
-			if _, last, _ := n.quarantine.seen(); last.got.IsZero() || last.got.Sub(began) < watchInterval/2 {
-				s.lookAtAll()
+		for _, s := range g.Servers {
+			if _, last, _ := s.Quarantine.Seen(); last.Got.IsZero() || last.Got.Sub(began) < watchInterval/2 {
+				g.lookAtAll(life)
 				break
 			}
 		}
@@ -39,33 +39,33 @@ func (s *store) watch() {
 }
 
 // lookAtAll reads the mark and the clock of each server.
-func (s *store) lookAtAll() {
-	ctx, cancel := context.WithTimeout(s.life, watchInterval)
+func (g *Group) lookAtAll(life context.Context) {
+	ctx, cancel := context.WithTimeout(life, watchInterval)
 	defer cancel()
-	samples := make([]sample, len(s.nodes))
+	samples := make([]Sample, len(g.Servers))
 	var looking sync.WaitGroup
-	for i, n := range s.nodes {
+	for i, s := range g.Servers {
 		looking.Go(func() {
-			if n.look(ctx) == nil { // the next request for a lock reports an error
-				_, samples[i], _ = n.quarantine.seen()
+			if s.look(ctx) == nil { // the next request for a lock reports an error
+				_, samples[i], _ = s.Quarantine.Seen()
 			}
 		})
 	}
 	looking.Wait()
-	clocks := s.clocks.compare(driver.Now(), samples)
-	s.clocks.settle(&clocks)
+	clocks := g.Clocks.Compare(driver.Now(), samples)
+	g.Clocks.Settle(&clocks)
 }
 
 // look reads the server's mark and clock, and gives it a new mark if it needs one.
-func (n *node) look(ctx context.Context) error {
-	sent, both := driver.Now(), n.client.Pipeline()
-	mark, clock := both.Get(ctx, n.mark), both.Time(ctx)
+func (s *Server) look(ctx context.Context) error {
+	sent, both := driver.Now(), s.Client.Pipeline()
+	mark, clock := both.Get(ctx, s.config.MarkKey), both.Time(ctx)
 	if _, err := both.Exec(ctx); err != nil && !errors.Is(err, goredis.Nil) || clock.Err() != nil {
 		return cmp.Or(clock.Err(), err)
 	}
-	if mark.Val() == "" || !n.quarantine.has(mark.Val()) {
-		return n.handshake(ctx, n.client, false)
+	if mark.Val() == "" || !s.Quarantine.Has(mark.Val()) {
+		return s.Recheck(ctx)
 	}
-	n.quarantine.observeClock(sample{sent, driver.Now(), time.Duration(clock.Val().UnixMicro()) * time.Microsecond})
+	s.Quarantine.ObserveClock(Sample{sent, driver.Now(), time.Duration(clock.Val().UnixMicro()) * time.Microsecond})
 	return nil
 }

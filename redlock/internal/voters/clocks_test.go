@@ -1,4 +1,4 @@
-package redlock
+package voters
 
 import (
 	"math/rand/v2"
@@ -38,18 +38,18 @@ func TestClocksThatMayHaveJumpedHaveNoVote(t *testing.T) {
 	} {
 		c := newClocks(3, time.Minute)
 		for k, l := range looks {
-			samples := make([]sample, len(l.ahead))
+			samples := make([]Sample, len(l.ahead))
 			now := c.base.Add(l.after)
 			for i, ahead := range l.ahead {
 				if ahead != none {
-					samples[i] = sample{sent: now, got: now.Add(ms), clock: 1000*time.Hour + l.after + ahead}
+					samples[i] = Sample{Sent: now, Got: now.Add(ms), Clock: 1000*time.Hour + l.after + ahead}
 				}
 			}
-			j := c.compare(now, samples)
-			c.settle(&j)
+			j := c.Compare(now, samples)
+			c.Settle(&j)
 			var voters []int
 			for i := range samples {
-				if c.steady(&j, i) {
+				if c.Steady(&j, i) {
 					voters = append(voters, i)
 				}
 			}
@@ -68,24 +68,24 @@ func TestClocksThatMayHaveJumpedHaveNoVote(t *testing.T) {
 func TestSmallJumpIsSeenAfterManyLooks(t *testing.T) {
 	const rtt = 400 * time.Microsecond
 	c := newClocks(3, time.Minute)
-	look := func(after, jump time.Duration) *clockCheck {
-		now, samples := c.base.Add(after), make([]sample, 3)
+	look := func(after, jump time.Duration) *Comparison {
+		now, samples := c.base.Add(after), make([]Sample, 3)
 		for i := range samples {
-			samples[i] = sample{sent: now, got: now.Add(rtt), clock: 1000*time.Hour + after + time.Duration(i)*30*time.Millisecond}
+			samples[i] = Sample{Sent: now, Got: now.Add(rtt), Clock: 1000*time.Hour + after + time.Duration(i)*30*time.Millisecond}
 		}
-		samples[1].clock += jump
-		j := c.compare(now, samples)
-		c.settle(&j)
+		samples[1].Clock += jump
+		j := c.Compare(now, samples)
+		c.Settle(&j)
 		return &j
 	}
 	after := time.Duration(0)
 	for range 10_000 {
 		after += 300 * time.Millisecond
-		if j := look(after, 0); !c.steady(j, 1) {
+		if j := look(after, 0); !c.Steady(j, 1) {
 			t.Fatalf("after %v a clock that is well has no vote", after)
 		}
 	}
-	if j := look(after+time.Second, 50*time.Millisecond); c.steady(j, 1) || !c.steady(j, 0) || !c.steady(j, 2) {
+	if j := look(after+time.Second, 50*time.Millisecond); c.Steady(j, 1) || !c.Steady(j, 0) || !c.Steady(j, 2) {
 		t.Errorf("a jump of 50 ms was not noticed, or in the wrong server: %+v", j.servers)
 	}
 }
@@ -101,15 +101,15 @@ func TestCompare_DelaysAreNoJump(t *testing.T) {
 		}
 		for look := range 100 {
 			after := time.Duration(look) * time.Second
-			sent, samples, absent := c.base.Add(after), make([]sample, 3), random.IntN(5)
+			sent, samples, absent := c.base.Add(after), make([]Sample, 3), random.IntN(5)
 			for i := range samples {
 				if there := delay(); i != absent {
-					samples[i] = sample{sent: sent, got: sent.Add(there + delay()), clock: 1000*time.Hour + after + there + time.Duration(i)*30*time.Millisecond}
+					samples[i] = Sample{Sent: sent, Got: sent.Add(there + delay()), Clock: 1000*time.Hour + after + there + time.Duration(i)*30*time.Millisecond}
 				}
 			}
-			j := c.compare(sent.Add(800*time.Millisecond), samples)
-			c.settle(&j)
-			if slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return i != absent && !c.steady(&j, i) }) {
+			j := c.Compare(sent.Add(800*time.Millisecond), samples)
+			c.Settle(&j)
+			if slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return i != absent && !c.Steady(&j, i) }) {
 				wrong++
 				break
 			}
@@ -127,9 +127,9 @@ func TestCompare_OneClockStandsStill_OthersKeepTheirVotes(t *testing.T) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), newClocks(3, time.Minute)
 		upTo := func(d time.Duration) time.Duration { return time.Duration(random.Int64N(int64(d))) }
 		stopped, stopsAt, pause := random.IntN(3), upTo(time.Second), time.Millisecond<<random.IntN(7)
-		var j clockCheck
+		var j Comparison
 		for after := time.Duration(0); after < 3*time.Second; after += time.Millisecond + upTo(pause) {
-			sent, samples, absent := c.base.Add(after), make([]sample, 3), random.IntN(4)
+			sent, samples, absent := c.base.Add(after), make([]Sample, 3), random.IntN(4)
 			for i := range samples {
 				there := upTo(500 * time.Microsecond)
 				shown := after + there
@@ -137,11 +137,11 @@ func TestCompare_OneClockStandsStill_OthersKeepTheirVotes(t *testing.T) {
 					shown = min(shown, stopsAt)
 				}
 				if i != absent || after == 0 {
-					samples[i] = sample{sent: sent, got: sent.Add(there + upTo(500*time.Microsecond)), clock: 1000*time.Hour + shown}
+					samples[i] = Sample{Sent: sent, Got: sent.Add(there + upTo(500*time.Microsecond)), Clock: 1000*time.Hour + shown}
 				}
 			}
-			j = c.compare(sent.Add(time.Millisecond), samples)
-			c.settle(&j)
+			j = c.Compare(sent.Add(time.Millisecond), samples)
+			c.Settle(&j)
 		}
 		for i, s := range c.servers {
 			if votes := !s.skewed && s.until.Reached(j.now); votes == (i == stopped) {
