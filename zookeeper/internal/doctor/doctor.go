@@ -1,4 +1,5 @@
-package zookeeper
+// Package doctor has the checks of "interlock doctor" for ZooKeeper. No lock depends on them.
+package doctor
 
 import (
 	"context"
@@ -14,7 +15,7 @@ import (
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
 
-// report collects the findings of a Checkup.
+// report collects the findings of a Check.
 type report []checkup.Finding
 
 func (r *report) found(grave bool, what, why, mend string) {
@@ -25,22 +26,29 @@ func (r *report) unchecked(what, why, mend string) {
 	*r = append(*r, checkup.Unchecked(what, why, mend))
 }
 
-var _ checkup.Patient = (*store)(nil)
+// Doctor examines the ensemble of a store.
+type Doctor struct {
+	Client      *zkclient.Client
+	Prefix      string
+	Tick        time.Duration // that the store assumes
+	MaxTTL      time.Duration
+	OtherCauses string // what else may explain a missing permission
+}
 
-// Checkup implements [checkup.Patient].
-func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
+// Check returns the faults that it finds. withSession lends it a session.
+func (d *Doctor) Check(ctx context.Context, withSession func(ask func(*zkclient.Session) error) error) ([]checkup.Finding, error) {
 	var r report
-	if st.maxTTL < lock.DefaultTTL {
-		r.found(false, fmt.Sprintf("maxSessionTimeout is only %v", st.maxTTL), "the TTL of a lock is its session's timeout, so it cannot be longer", "set maxSessionTimeout="+strconv.FormatInt(2*lock.DefaultTTL.Milliseconds(), 10)+" in each server's zoo.cfg, and restart them one by one")
+	if d.MaxTTL < lock.DefaultTTL {
+		r.found(false, fmt.Sprintf("maxSessionTimeout is only %v", d.MaxTTL), "the TTL of a lock is its session's timeout, so it cannot be longer", "set maxSessionTimeout="+strconv.FormatInt(2*lock.DefaultTTL.Milliseconds(), 10)+" in each server's zoo.cfg, and restart them one by one")
 	}
-	serving := st.checkServers(ctx, &r)
+	serving := d.checkServers(ctx, &r)
 	for i, e := range serving {
-		st.checkSettings(ctx, e, &r)
+		d.checkSettings(ctx, e, &r)
 		if i == 0 {
 			continue
 		}
 		const why = "separate ensembles each grant the same lock"
-		switch err := st.client.CheckSameEnsemble(ctx, serving[0], e); {
+		switch err := d.Client.CheckSameEnsemble(ctx, serving[0], e); {
 		case errors.Is(err, zkclient.ErrSeparate):
 			r.found(true, err.Error(), why, "list only the servers of one ensemble")
 		case errors.Is(err, lock.ErrRefused):
@@ -49,33 +57,33 @@ func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			r.unchecked(fmt.Sprintf("whether %v and %v are in one ensemble: %v", serving[0], e, err), why, "compare the server.N lines of their zoo.cfg")
 		}
 	}
-	err := st.withSession(ctx, func(s *session) error {
-		if err := s.checkPermissions(ctx, &r); err != nil {
+	err := withSession(func(s *zkclient.Session) error {
+		if err := d.checkPermissions(ctx, s, &r); err != nil {
 			return err
 		}
 		if config, err := s.Get(ctx, zkclient.ConfigPath); err != nil {
 			r.unchecked("the number of servers", "fewer than three do not survive the loss of one", "count the server.N lines in zoo.cfg")
-		} else if finding, single := st.singlePointOfFailure(config.Data); single {
+		} else if finding, single := SinglePointOfFailure(d.Client, config.Data); single {
 			r = append(r, finding)
 		}
-		trip, err := checkup.Trip(func() error { return s.Sync(ctx, st.o.Prefix) })
+		trip, err := checkup.Trip(func() error { return s.Sync(ctx, d.Prefix) })
 		r = append(r, checkup.Slow(trip, lock.DefaultTTL)...)
 		return err
 	})
-	st.checkForceSync(ctx, serving, &r) // last: the sessions of the other checks are writes
-	return r, zkclient.Classify(err, st.o.Prefix)
+	d.checkForceSync(ctx, serving, &r) // last: the sessions of the other checks are writes
+	return r, zkclient.Classify(err, d.Prefix)
 }
 
 // checkServers returns the servers that serve clients, and reports the others.
-func (st *store) checkServers(ctx context.Context, r *report) (serving []zkclient.Endpoint) {
+func (d *Doctor) checkServers(ctx context.Context, r *report) (serving []zkclient.Endpoint) {
 	const why = "after one more failure there may be no quorum, and then no lock can be taken or renewed"
-	for _, name := range st.client.Unresolved() {
+	for _, name := range d.Client.Unresolved() {
 		r.found(false, name+" does not resolve", why, "correct the name or its DNS record")
 	}
-	all := st.client.Endpoints()
+	all := d.Client.Endpoints()
 	errs := make([]error, len(all))
 	for i, e := range all {
-		isServing, err := st.client.IsServing(ctx, e)
+		isServing, err := d.Client.IsServing(ctx, e)
 		switch {
 		case err != nil:
 			errs[i] = err
@@ -94,11 +102,11 @@ func (st *store) checkServers(ctx context.Context, r *report) (serving []zkclien
 }
 
 // checkSettings needs the command conf, which the default whitelist lacks.
-func (st *store) checkSettings(ctx context.Context, e zkclient.Endpoint, r *report) {
-	conf, err := st.client.FourLetterCommand(ctx, e, "conf")
+func (d *Doctor) checkSettings(ctx context.Context, e zkclient.Endpoint, r *report) {
+	conf, err := d.Client.FourLetterCommand(ctx, e, "conf")
 	if err != nil || !strings.Contains(conf, "tickTime=") {
 		r.unchecked(e.String()+": tickTime and maxClientCnxns, because the conf command is unavailable",
-			fmt.Sprintf("a tickTime above %v can give a lock two holders", st.o.Tick),
+			fmt.Sprintf("a tickTime above %v can give a lock two holders", d.Tick),
 			"read them in its zoo.cfg, or add conf to 4lw.commands.whitelist there")
 		return
 	}
@@ -106,8 +114,8 @@ func (st *store) checkSettings(ctx context.Context, e zkclient.Endpoint, r *repo
 		n, _ := numberAfter(conf, name+"=")
 		return n
 	}
-	if tick := time.Duration(number("tickTime")) * time.Millisecond; tick > st.o.Tick {
-		r.found(true, fmt.Sprintf("%v: tickTime %v is above the configured tick of %v", e, tick, st.o.Tick), "a partitioned holder can trust its lock after another client has acquired it", "add tick="+tick.String()+" to the URL, on all clients")
+	if tick := time.Duration(number("tickTime")) * time.Millisecond; tick > d.Tick {
+		r.found(true, fmt.Sprintf("%v: tickTime %v is above the configured tick of %v", e, tick, d.Tick), "a partitioned holder can trust its lock after another client has acquired it", "add tick="+tick.String()+" to the URL, on all clients")
 	}
 	if most := number("maxClientCnxns"); 0 < most && most < 100 {
 		r.found(false, fmt.Sprintf("%v: maxClientCnxns allows only %d connections from one host", e, most), "each process needs one connection for each TTL in use, and further ones are refused", "set maxClientCnxns=1000 in its zoo.cfg and restart it")
@@ -115,11 +123,11 @@ func (st *store) checkSettings(ctx context.Context, e zkclient.Endpoint, r *repo
 }
 
 // checkForceSync needs the command mntr, which the default whitelist lacks. conf omits the setting.
-func (st *store) checkForceSync(ctx context.Context, serving []zkclient.Endpoint, r *report) {
+func (d *Doctor) checkForceSync(ctx context.Context, serving []zkclient.Endpoint, r *report) {
 	const why = "with forceSync=no, a power cut can give a lock two holders and set fencing tokens back"
 	var unknown []string
 	for _, e := range serving {
-		mntr, _ := st.client.FourLetterCommand(ctx, e, "mntr")
+		mntr, _ := d.Client.FourLetterCommand(ctx, e, "mntr")
 		if syncs, known := syncsLog(mntr); !known {
 			unknown = append(unknown, e.String())
 		} else if !syncs {
@@ -149,11 +157,13 @@ func numberAfter(text, label string) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// singlePointOfFailure reports whether the loss of one server can end all locks. config is the
+// SinglePointOfFailure reports whether the loss of one server can end all locks. config is the
 // data of ConfigPath, with a line "server.1=host:2888:3888:participant;…" for each server.
-func (st *store) singlePointOfFailure(config string) (checkup.Finding, bool) {
+func SinglePointOfFailure(client *zkclient.Client, config string) (checkup.Finding, bool) {
 	const why = "while that server is down no lock can be acquired or renewed"
-	switch voters, all := strings.Count(config, ":participant"), st.client.Endpoints(); {
+	voters := strings.Count(config, ":participant")
+	all := client.Endpoints()
+	switch {
 	case voters <= 1:
 		return checkup.Finding{What: "there is only one server", Why: why, Mend: "run an ensemble of three servers"}, true
 	case voters == 2:
