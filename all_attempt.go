@@ -191,7 +191,8 @@ func (m *multiLock) optionsAfter(refusal error) []Option {
 // takeTogether is steps 2 and 3 for the given positions.
 func (m *multiLock) takeTogether(ctx context.Context, positions []int) error {
 	first := m.handles[m.order[0]]
-	l, s := first.l, first.settings // by now the store is open, and has accepted the options
+	l := first.l // by now the store is open, and has accepted the options
+	s := first.settings
 	tries, silence := m.try(ctx, l, s, positions)
 	for _, t := range tries {
 		if t.h != nil {

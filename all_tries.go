@@ -31,7 +31,8 @@ func tryTogether(ctx context.Context, tries []tryResult, s *settings.Lock, try t
 	for range min(end, maxParallelTries) {
 		workers.Go(func() {
 			for i := next.Add(1) - 1; i < end; i = next.Add(1) - 1 {
-				t, began := &tries[i], driver.Now()
+				t := &tries[i]
+				began := driver.Now()
 				t.h, t.err = try(ctx, t.name, s)
 				t.took = driver.Now().Sub(began)
 				if t.err != nil {

@@ -76,7 +76,8 @@ func storeOnClient(ctx context.Context, client *clientv3.Client, o Options) (*st
 // newStore returns a store that owns client. It sends no request.
 func newStore(client *transport.Client, o Options) *store {
 	st := &store{client: client, minTTL: waitTTL, prefix: o.keyPrefix()}
-	st.lockLeases, st.waitLeases = st.pool(maxTTLs), st.pool(1)
+	st.lockLeases = st.pool(maxTTLs)
+	st.waitLeases = st.pool(1)
 	st.open, st.beginClose = context.WithCancel(context.Background())
 	st.life, st.end = context.WithCancel(context.Background())
 	return st

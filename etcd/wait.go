@@ -35,7 +35,8 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 // beginWait prepares the claim for a wait. Its key is attached to l, which ends soon, and the
 // lock's lease is kept alive until the claim's turn comes.
 func (cs *claimState) beginWait(l *lease) {
-	cs.wait, cs.keptAlive = l, true
+	cs.wait = l
+	cs.keptAlive = true
 	cs.lock.waiting.Add(1)
 	cs.wait.waiting.Add(1)
 }

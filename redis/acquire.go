@@ -74,63 +74,63 @@ return token
 
 // acquireRequest returns the request for a Take. The first Take of an exclusive lock is a plain SET
 // if the store issues no fencing tokens and the lock is probably free. Any other Take is a script.
-func (s *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
-	e, _ := c.Data.(*claimState)
-	first := e == nil
+func (st *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
+	cs, _ := c.Data.(*claimState)
+	first := cs == nil
 	if first {
-		e = &claimState{keys: s.keyspace.Keys(c.Name)}
-		c.Data = e
+		cs = &claimState{keys: st.keyspace.Keys(c.Name)}
+		c.Data = cs
 	}
 	x.ttl = redisconn.NewLife(c.TTL, c.Sent)
 	if c.Others > 0 {
-		return s.acquireSharedRequest(c, e, x)
+		return st.acquireSharedRequest(c, cs, x)
 	}
-	if first && s.counters == nil && !s.contended.has(c.Name) {
-		return x.setRequest(c, e)
+	if first && st.counters == nil && !st.contended.has(c.Name) {
+		return x.setRequest(c, cs)
 	}
-	channel := s.channelFor(c, e)
-	args := append(make([]any, 0, 10), &e.keys.Lock, &e.keys.Queue, &e.keys.Waiters, e.keys.Void())
-	if s.counters != nil {
-		args = append(args, s.counters.key(e.keys.Lock))
+	channel := st.channelFor(c, cs)
+	args := append(make([]any, 0, 10), &cs.keys.Lock, &cs.keys.Queue, &cs.keys.Waiters, cs.keys.Void())
+	if st.counters != nil {
+		args = append(args, st.counters.key(cs.keys.Lock))
 	}
 	keys := len(args)
 	return acquireScript.Run(keys, append(args, &c.ID, &c.Owner, &x.ttl, channel, offerTTL(c).Milliseconds())...)
 }
 
 // setRequest returns a plain SET that takes the lock only if its key does not exist.
-func (x *exchange) setRequest(c *driver.Claim, e *claimState) redisconn.Request {
+func (x *exchange) setRequest(c *driver.Claim, cs *claimState) redisconn.Request {
 	x.value = c.ID + " 0-" + x.ttl.String() + " " + c.Owner
-	x.words = [...]any{"set", &e.keys.Lock, &x.value, "NX", "PX", &x.ttl}
+	x.words = [...]any{"set", &cs.keys.Lock, &x.value, "NX", "PX", &x.ttl}
 	return redisconn.Command(x.words[:]...)
 }
 
 // handleAcquire turns the reply to acquireRequest into the claim's answer. The claim is Granted only
 // if the server granted the lock and the checks of the replicas let that count.
 // Trust counts from the time at which the request was sent.
-func (s *store) handleAcquire(c *driver.Claim, x *exchange, v verdict) {
-	e := c.Data.(*claimState)
+func (st *store) handleAcquire(c *driver.Claim, x *exchange, v verdict) {
+	cs := c.Data.(*claimState)
 	switch reply := x.Val().(type) {
 	case nil:
-		handleAcquireError(c, e, x)
+		handleAcquireError(c, cs, x)
 	case []any:
-		s.handleHeld(c, e, reply)
+		st.handleHeld(c, cs, reply)
 	default: // OK, or the token, or the number of a slot
 		if c.Err = v.of(c); c.Err != nil {
-			e.written = true
+			cs.written = true
 			return
 		}
 		c.State = driver.Granted
-		e.confirmedTTL.Store(int64(c.TTL))
+		cs.confirmedTTL.Store(int64(c.TTL))
 		c.From = x.ttl.Sent
 		number, _ := reply.(int64)
 		if c.Others == 0 {
 			c.Token = number
 		} else if slot.Is(c.Others) {
 			c.Slot = int(number) + 1
-			e.slot = slot.Mark(int(number))
+			cs.slot = slot.Mark(int(number))
 		}
-		if e.wakeup != nil {
-			s.conn.Sub.Leave(c.ID)
+		if cs.wakeup != nil {
+			st.conn.Sub.Leave(c.ID)
 		}
 	}
 }
@@ -138,15 +138,15 @@ func (s *store) handleAcquire(c *driver.Claim, x *exchange, v verdict) {
 // handleAcquireError answers a Take that failed. The claim is Gone if this request had no effect, no
 // earlier Take may still arrive, and the claim never queued or wrote its key. Otherwise it stays Unknown, so that
 // package lock calls Free.
-func handleAcquireError(c *driver.Claim, e *claimState, x *exchange) {
+func handleAcquireError(c *driver.Claim, cs *claimState, x *exchange) {
 	c.Err = classifyError(x.Err())
 	noEffect := x.ttl.Sent.IsZero() || redisconn.Unsent(x.Err())
-	mayBeQueued := e.wakeup != nil
+	mayBeQueued := cs.wakeup != nil
 	switch {
-	case e.unanswered: // an earlier Take may still arrive
+	case cs.unanswered: // an earlier Take may still arrive
 	case !noEffect:
-		e.unanswered = !redisconn.Answered(x.Err())
-	case !mayBeQueued && !e.written:
+		cs.unanswered = !redisconn.Answered(x.Err())
+	case !mayBeQueued && !cs.written:
 		c.State = driver.Gone
 	}
 }
@@ -155,12 +155,12 @@ func handleAcquireError(c *driver.Claim, e *claimState, x *exchange) {
 // is not in the queue, and no earlier Take has written or may still arrive. Otherwise it is Queued.
 //
 // The reply is that of acquireScript or acquireSharedScript.
-func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
+func (st *store) handleHeld(c *driver.Claim, cs *claimState, reply []any) {
 	if len(reply) < 4 {
 		c.Err = fmt.Errorf("%w: unexpected reply of %d elements", driver.ErrUnsupported, len(reply))
 		return
 	}
-	s.contended.add(c.Name)
+	st.contended.add(c.Name)
 	value, _ := reply[0].(string)
 	left, _ := reply[1].(int64)
 	waitersAhead, _ := reply[2].(int64)
@@ -168,36 +168,36 @@ func (s *store) handleHeld(c *driver.Claim, e *claimState, reply []any) {
 	if left >= 0 { // negative if no expiry is known
 		c.Left = time.Duration(max(left, 1)) * time.Millisecond
 	}
-	c.Holder, c.HeldFor = s.keyspace.Holder(value, c.Left, now)
+	c.Holder, c.HeldFor = st.keyspace.Holder(value, c.Left, now)
 	if len(reply) > 4 {
 		member, _ := reply[4].(string)
 		c.HeldFor = redisconn.HeldFor(member, 0, now)
 	}
 	c.State = driver.Held
-	if e.unanswered || e.written {
+	if cs.unanswered || cs.written {
 		c.State = driver.Queued
 	}
-	if e.wakeup != nil {
+	if cs.wakeup != nil {
 		c.State = driver.Queued
 		c.Again = redisconn.LookAgain(c.Left, waitersAhead)
-		if e.poller != nil {
-			c.Again = e.poller.Pause(c, value, c.Left, waitersAhead)
+		if cs.poller != nil {
+			c.Again = cs.poller.Pause(c, value, c.Left, waitersAhead)
 		}
-		if s.keyspace.Raw {
-			c.Again = max(c.Again, s.foreign.Yield(c, value, c.Left))
+		if st.keyspace.Raw {
+			c.Again = max(c.Again, st.foreign.Yield(c, value, c.Left))
 		}
 	}
 }
 
 // rejectAcquires fails each Take that must not be sent, because the server may evict locks or
 // the name is reserved. It returns the other claims.
-func (s *store) rejectAcquires(claims []*driver.Claim) (others []*driver.Claim) {
-	refusal := s.conn.Refusal(s.ServerOf(claims[0].Name))
-	if refusal == nil && !s.keyspace.Raw {
+func (st *store) rejectAcquires(claims []*driver.Claim) (others []*driver.Claim) {
+	refusal := st.conn.Refusal(st.ServerOf(claims[0].Name))
+	if refusal == nil && !st.keyspace.Raw {
 		return claims
 	}
 	for _, c := range claims {
-		err := cmp.Or(s.keyspace.CheckName(c.Name), refusal)
+		err := cmp.Or(st.keyspace.CheckName(c.Name), refusal)
 		if err == nil || c.Op != driver.Take {
 			others = append(others, c)
 			continue

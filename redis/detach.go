@@ -13,13 +13,15 @@ import (
 var _ driver.Detacher = (*store)(nil)
 
 // Detach implements [driver.Detacher]. It is a renewal, since a lock depends on nothing but its key.
-func (s *store) Detach(ctx context.Context, c *driver.Claim) {
+func (st *store) Detach(ctx context.Context, c *driver.Claim) {
 	c.Data.(*claimState).confirmedTTL.Store(0) // no renewal follows, so this one is checked like a grant
 
 	renewal := *c // a user's client may ignore ctx, and answer after the return
 	answer, err := await.Call(ctx, func() (driver.Answer, error) {
-		renewal.Op, renewal.Sent, renewal.Answer = driver.Renew, driver.Now(), driver.Answer{}
-		s.Do(ctx, []*driver.Claim{&renewal})
+		renewal.Op = driver.Renew
+		renewal.Sent = driver.Now()
+		renewal.Answer = driver.Answer{}
+		st.Do(ctx, []*driver.Claim{&renewal})
 		return renewal.Answer, nil
 	}, nil)
 	if c.Answer = answer; err != nil {
@@ -28,20 +30,21 @@ func (s *store) Detach(ctx context.Context, c *driver.Claim) {
 }
 
 // Resume implements [driver.Detacher].
-func (s *store) Resume(ctx context.Context, c *driver.Claim) {
-	if err := s.keyspace.CheckName(c.Name); err != nil {
-		c.State, c.Err = driver.Gone, err
+func (st *store) Resume(ctx context.Context, c *driver.Claim) {
+	if err := st.keyspace.CheckName(c.Name); err != nil {
+		c.State = driver.Gone
+		c.Err = err
 		return
 	}
-	c.Data = &claimState{keys: s.keyspace.Keys(c.Name)}
-	s.Detach(ctx, c)
+	c.Data = &claimState{keys: st.keyspace.Keys(c.Name)}
+	st.Detach(ctx, c)
 }
 
 // Namespace implements [driver.Detacher].
-func (s *store) Namespace() string {
+func (st *store) Namespace() string {
 	db := 0
-	if client, ok := redisconn.Unwrap(s.conn.Redis).(*goredis.Client); ok {
+	if client, ok := redisconn.Unwrap(st.conn.Redis).(*goredis.Client); ok {
 		db = client.Options().DB
 	}
-	return s.keyspace.Namespace(db)
+	return st.keyspace.Namespace(db)
 }

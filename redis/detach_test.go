@@ -23,11 +23,11 @@ func (c claim) detach(t *testing.T, d time.Duration) error {
 }
 
 // resume continues the lock of another claim, with a TTL of a minute.
-func (s *store) resume(t *testing.T, of claim) (claim, error) {
+func (st *store) resume(t *testing.T, of claim) (claim, error) {
 	t.Helper()
-	c := s.claim(of.Name)
+	c := st.claim(of.Name)
 	c.ID = of.ID
-	if s.Resume(t.Context(), &c.Claim.Claim); (c.State == driver.Granted) != (c.Err == nil) {
+	if st.Resume(t.Context(), &c.Claim.Claim); (c.State == driver.Granted) != (c.Err == nil) {
 		t.Fatalf("Resume answers %+v", c.Answer)
 	}
 	return c, c.Err

@@ -14,19 +14,19 @@ var (
 )
 
 // Inspect implements [driver.Inspector]. It returns at most a thousand waiters.
-func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
-	return s.keyspace.Inspect(ctx, s.conn.Redis, name)
+func (st *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	return st.keyspace.Inspect(ctx, st.conn.Redis, name)
 }
 
 // List implements [driver.Inspector].
-func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
-	return s.keyspace.List(ctx, s.conn.Redis, prefix)
+func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
+	return st.keyspace.List(ctx, st.conn.Redis, prefix)
 }
 
 // Revoke implements [driver.Inspector].
-func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
-	return s.keyspace.Revoke(ctx, s.conn.Redis, e)
+func (st *store) Revoke(ctx context.Context, e driver.Entry) error {
+	return st.keyspace.Revoke(ctx, st.conn.Redis, e)
 }
 
 // Checkup implements [checkup.Patient].
-func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) { return s.conn.Checkup(ctx) }
+func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) { return st.conn.Checkup(ctx) }

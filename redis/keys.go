@@ -14,35 +14,35 @@ import (
 // isSlotMigrating reports whether to ask once more without the keys of the queue. While a Cluster moves a
 // hash slot it refuses scripts whose keys are not all on one side. The keys of the queue are
 // on neither if nobody waits. Tokens, and grants of locks with several holders, need keys that may be missing.
-func (s *store) isSlotMigrating(c *driver.Claim, err error) bool {
+func (st *store) isSlotMigrating(c *driver.Claim, err error) bool {
 	if err == nil || !goredis.HasErrorPrefix(err, "TRYAGAIN") {
 		return false
 	}
 	if c.Op == driver.Free {
 		return !c.Data.(*claimState).unanswered
 	}
-	return s.counters == nil && c.Others == 0
+	return st.counters == nil && c.Others == 0
 }
 
 // retryWithLockKey repeats a request without the keys of the queue: see isSlotMigrating.
-func (s *store) retryWithLockKey(ctx context.Context, c *driver.Claim, x *exchange) {
-	e := c.Data.(*claimState)
+func (st *store) retryWithLockKey(ctx context.Context, c *driver.Claim, x *exchange) {
+	cs := c.Data.(*claimState)
 	switch {
 	case c.Op == driver.Take:
 		x.ttl = redisconn.NewLife(c.TTL, c.Sent)
-		x.Request = x.setRequest(c, e)
+		x.Request = x.setRequest(c, cs)
 	case c.Others > 0:
-		x.Request = s.releaseSharedRequest(c, e, []any{&e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders()})
+		x.Request = st.releaseSharedRequest(c, cs, []any{&cs.keys.Lock, &cs.keys.Lock, &cs.keys.Lock, cs.keys.Holders()})
 	default:
-		x.Request = releaseScript.Run(1, &e.keys.Lock, &c.ID, &s.channels, s.listeners(), c.Keep.Milliseconds())
+		x.Request = releaseScript.Run(1, &cs.keys.Lock, &c.ID, &st.channels, st.listeners(), c.Keep.Milliseconds())
 	}
-	v := s.send(ctx, []*driver.Claim{c}, []*redisconn.Request{&x.Request})
+	v := st.send(ctx, []*driver.Claim{c}, []*redisconn.Request{&x.Request})
 	switch {
 	case c.Op == driver.Free:
-		s.handleRelease(c, &x.Request, v)
+		st.handleRelease(c, &x.Request, v)
 	case redisconn.IsEmpty(x.Err()):
-		s.handleHeld(c, e, []any{"", int64(-1), int64(0), int64(0)})
+		st.handleHeld(c, cs, []any{"", int64(-1), int64(0), int64(0)})
 	default:
-		s.handleAcquire(c, x, v)
+		st.handleAcquire(c, x, v)
 	}
 }

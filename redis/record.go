@@ -13,31 +13,31 @@ import (
 var _ driver.Recorder = (*store)(nil)
 
 // ReadRecord implements [driver.Recorder].
-func (s *store) ReadRecord(ctx context.Context, name string) (int64, error) {
-	return s.sendRecord(ctx, name, false, redisconn.Keys.ReadRecord)
+func (st *store) ReadRecord(ctx context.Context, name string) (int64, error) {
+	return st.sendRecord(ctx, name, false, redisconn.Keys.ReadRecord)
 }
 
 // RaiseRecord implements [driver.Recorder].
-func (s *store) RaiseRecord(ctx context.Context, name string, millis int64) error {
-	_, err := s.sendRecord(ctx, name, true, func(k redisconn.Keys) redisconn.Request {
+func (st *store) RaiseRecord(ctx context.Context, name string, millis int64) error {
+	_, err := st.sendRecord(ctx, name, true, func(k redisconn.Keys) redisconn.Request {
 		return k.RaiseRecord(redisconn.Record{Scheduled: millis})
 	})
 	return err
 }
 
 // RemoveRecord implements [driver.Recorder].
-func (s *store) RemoveRecord(ctx context.Context, name string) error {
-	_, err := s.sendRecord(ctx, name, true, redisconn.Keys.DeleteRecord)
+func (st *store) RemoveRecord(ctx context.Context, name string) error {
+	_, err := st.sendRecord(ctx, name, true, redisconn.Keys.DeleteRecord)
 	return err
 }
 
 // sendRecord sends a request for the record of a name, and returns the record. It goes the way
 // of the lock's requests, so a write waits for the replicas as a Take does.
-func (s *store) sendRecord(ctx context.Context, name string, writes bool, request func(redisconn.Keys) redisconn.Request) (int64, error) {
-	if err := s.keyspace.CheckName(name); err != nil {
+func (st *store) sendRecord(ctx context.Context, name string, writes bool, request func(redisconn.Keys) redisconn.Request) (int64, error) {
+	if err := st.keyspace.CheckName(name); err != nil {
 		return 0, err
 	}
-	keys := s.keyspace.Keys(name)
+	keys := st.keyspace.Keys(name)
 	route := &driver.Claim{Op: driver.Free, Name: name, Data: &claimState{keys: keys}}
 	if writes {
 		route.Op = driver.Take
@@ -45,10 +45,10 @@ func (s *store) sendRecord(ctx context.Context, name string, writes bool, reques
 	millis, err := await.Call(ctx, func() (int64, error) { // a user's client may ignore ctx
 		for {
 			r := request(keys)
-			v := s.send(ctx, []*driver.Claim{route}, []*redisconn.Request{&r})
+			v := st.send(ctx, []*driver.Claim{route}, []*redisconn.Request{&r})
 			record, err := redisconn.ParseRecord(&r)
 			err = cmp.Or(err, v.of(route))
-			if delay, repeat := s.repeatAfter(route, err); !repeat || !backoff.Sleep(ctx, delay) {
+			if delay, repeat := st.repeatAfter(route, err); !repeat || !backoff.Sleep(ctx, delay) {
 				return record.Scheduled, err
 			}
 		}

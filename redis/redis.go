@@ -160,11 +160,11 @@ func New(ctx context.Context, client goredis.UniversalClient, o Options, opts ..
 // NewBackend returns the store behind [New], for [lock.New] or a wrapper of your own. Its errors
 // are those of New.
 func NewBackend(ctx context.Context, client goredis.UniversalClient, o Options) (driver.Store, error) {
-	s, err := storeFromClient(ctx, client, o)
+	st, err := storeFromClient(ctx, client, o)
 	if err != nil {
 		return nil, fmt.Errorf("redis: %w", connhint.ForClient(err))
 	}
-	return s, nil
+	return st, nil
 }
 
 // storeFromClient returns a store on a user's client.

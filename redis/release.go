@@ -92,21 +92,21 @@ end
 
 // releaseRequest returns the request that frees the lock, makes it expire after Keep, or removes the
 // claim from the queue. After an unanswered Take, the request also leaves a tombstone for the claim.
-func (s *store) releaseRequest(c *driver.Claim) redisconn.Request {
-	e := c.Data.(*claimState)
-	if e.wakeup != nil {
-		s.conn.Sub.Leave(c.ID)
+func (st *store) releaseRequest(c *driver.Claim) redisconn.Request {
+	cs := c.Data.(*claimState)
+	if cs.wakeup != nil {
+		st.conn.Sub.Leave(c.ID)
 	}
 	if c.Others > 0 {
-		return s.releaseSharedRequest(c, e, e.sharedKeys())
+		return st.releaseSharedRequest(c, cs, cs.sharedKeys())
 	}
-	args := append(make([]any, 0, 9), &e.keys.Lock, &e.keys.Queue, &e.keys.Waiters)
-	if e.unanswered {
-		args = append(args, e.keys.Void())
+	args := append(make([]any, 0, 9), &cs.keys.Lock, &cs.keys.Queue, &cs.keys.Waiters)
+	if cs.unanswered {
+		args = append(args, cs.keys.Void())
 	}
 	keys := len(args)
-	args = append(args, &c.ID, &s.channels, s.listeners(), c.Keep.Milliseconds())
-	if e.unanswered {
+	args = append(args, &c.ID, &st.channels, st.listeners(), c.Keep.Milliseconds())
+	if cs.unanswered {
 		args = append(args, c.TTL.Milliseconds())
 	}
 	return releaseScript.Run(keys, args...)
@@ -115,11 +115,11 @@ func (s *store) releaseRequest(c *driver.Claim) redisconn.Request {
 // listeners tells the scripts how to treat waiters. It returns "counted" if PUBLISH counts every
 // subscriber, so that a count of 0 means a dead waiter. With raw keys it returns "foreign": other
 // libraries poll for a missing key, and would starve if every release offered the lock to the queue.
-func (s *store) listeners() any {
-	if s.keyspace.Raw {
+func (st *store) listeners() any {
+	if st.keyspace.Raw {
 		return "foreign"
 	}
-	if s.conn.Sharded {
+	if st.conn.Sharded {
 		return ""
 	}
 	return "counted"
@@ -128,7 +128,7 @@ func (s *store) listeners() any {
 // handleRelease turns the reply of releaseScript into the claim's answer. While an unanswered Take
 // may still arrive, or a new master may have the lock, the claim is Held and not Gone, so that package
 // lock repeats the Free.
-func (s *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) {
+func (st *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) {
 	if r.Err() != nil {
 		c.Err = classifyError(r.Err())
 		return
@@ -138,8 +138,8 @@ func (s *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) 
 		c.Err = errShortReply
 		return
 	}
-	e := c.Data.(*claimState)
-	isRepeated := e.released.Load() != nil
+	cs := c.Data.(*claimState)
+	isRepeated := cs.released.Load() != nil
 	wasHolder := reply >= 0
 	lateMillis := reply // for how long an unanswered Take may still arrive
 	if !wasHolder {
@@ -155,8 +155,8 @@ func (s *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) 
 	case wasHolder && c.Keep > 0:
 		c.State = driver.Granted
 		c.Left = c.Keep
-	case !isRepeated && c.Keep == 0 && s.mayFailOver(c.Name):
-		e.released.Store(&release{sent: c.Sent.Mono(), answered: clock.Mono()})
+	case !isRepeated && c.Keep == 0 && st.mayFailOver(c.Name):
+		cs.released.Store(&release{sent: c.Sent.Mono(), answered: clock.Mono()})
 		c.State = driver.Held
 	default:
 		c.State = driver.Gone
@@ -167,19 +167,19 @@ func (s *store) handleRelease(c *driver.Claim, r *redisconn.Request, v verdict) 
 type release struct{ sent, answered time.Duration }
 
 // mayFailOver reports whether the client might reach a new master for name that lacks a release.
-func (s *store) mayFailOver(name string) bool {
-	return s.conn.MayFailOver() && s.conn.Master(s.ServerOf(name)).HasReplicas()
+func (st *store) mayFailOver(name string) bool {
+	return st.conn.MayFailOver() && st.conn.Master(st.ServerOf(name)).HasReplicas()
 }
 
 // skipConfirmedReleases answers each repeated Free whose release the replicas have. It returns the
 // other claims.
-func (s *store) skipConfirmedReleases(claims []*driver.Claim) []*driver.Claim {
+func (st *store) skipConfirmedReleases(claims []*driver.Claim) []*driver.Claim {
 	isConfirmed := func(c *driver.Claim) bool {
 		if c.Op != driver.Free {
 			return false
 		}
 		r := c.Data.(*claimState).released.Load()
-		if r == nil || !s.conn.Master(s.ServerOf(c.Name)).Confirms(r.sent, r.answered) {
+		if r == nil || !st.conn.Master(st.ServerOf(c.Name)).Confirms(r.sent, r.answered) {
 			return false
 		}
 		c.State = driver.Gone

@@ -52,7 +52,7 @@ const (
 
 // renew renews each shared lock or semaphore slot with a separate script. It renews the exclusive
 // locks with one script, unless their keys may be on different shards.
-func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
+func (st *store) renew(ctx context.Context, claims []*driver.Claim) {
 	for _, c := range claims {
 		c.Data.(*claimState).renewed.Store(true)
 	}
@@ -66,25 +66,25 @@ func (s *store) renew(ctx context.Context, claims []*driver.Claim) {
 				exclusive = append(exclusive, c)
 			}
 		}
-		s.renewShared(ctx, shared)
+		st.renewShared(ctx, shared)
 		claims = exclusive
 		if len(claims) == 0 {
 			return
 		}
 	}
-	if len(claims) == 1 || s.conn.Sharded || s.renewSingly.Load() {
-		s.renewExclusive(ctx, claims, 1)
+	if len(claims) == 1 || st.conn.Sharded || st.renewSingly.Load() {
+		st.renewExclusive(ctx, claims, 1)
 		return
 	}
-	s.renewExclusive(ctx, claims, len(claims))
-	s.recheckBatch(ctx, claims)
+	st.renewExclusive(ctx, claims, len(claims))
+	st.recheckBatch(ctx, claims)
 }
 
 // recheckBatch repeats, with one script per lock, the renewals of a batch that may have failed
 // because of a sharding proxy. Such a proxy rejects the script, or routes it by its first key to a
 // server that lacks the other keys. So a missing lock counts as lost only if it was the first key of
 // its script. If a repeated renewal succeeds, the store uses one script per lock from then on.
-func (s *store) recheckBatch(ctx context.Context, claims []*driver.Claim) {
+func (st *store) recheckBatch(ctx context.Context, claims []*driver.Claim) {
 	var unconfirmed []*driver.Claim
 	for i, c := range claims {
 		mayBeMisrouted := i > 0 && errors.Is(c.Err, driver.ErrTaken)
@@ -94,9 +94,9 @@ func (s *store) recheckBatch(ctx context.Context, claims []*driver.Claim) {
 		}
 	}
 	if len(unconfirmed) > 0 {
-		s.renewExclusive(ctx, unconfirmed, 1)
+		st.renewExclusive(ctx, unconfirmed, 1)
 		if slices.ContainsFunc(unconfirmed, func(c *driver.Claim) bool { return c.State == driver.Granted }) {
-			s.renewSingly.Store(true)
+			st.renewSingly.Store(true)
 		}
 	}
 }
@@ -108,14 +108,14 @@ func mayBeProxyRejection(err error) bool {
 
 // sendRenewals sends the requests, the first with its script's source. The server may have lost its
 // script cache, and a distant server leaves time for only one round trip.
-func (s *store) sendRenewals(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) verdict {
+func (st *store) sendRenewals(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) verdict {
 	requests[0].UseSource()
-	return s.send(ctx, claims, requests)
+	return st.send(ctx, claims, requests)
 }
 
 // renewExclusive renews exclusive locks in one round trip. A claim is Gone only if the script says
 // so. batch, the number of locks in each script, is 1 or len(claims).
-func (s *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batch int) {
+func (st *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batch int) {
 	exchanges := make([]exchange, len(claims)/batch)
 	requests := make([]*redisconn.Request, 0, len(exchanges))
 	for chunk := range slices.Chunk(claims, batch) {
@@ -132,7 +132,7 @@ func (s *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batc
 		x.Request = renewScript.Run(batch, args...)
 		requests = append(requests, &x.Request)
 	}
-	v := s.sendRenewals(ctx, claims, requests)
+	v := st.sendRenewals(ctx, claims, requests)
 	for i, c := range claims {
 		x := &exchanges[i/batch]
 		reply, _ := x.Val().([]any)
@@ -152,20 +152,20 @@ func (s *store) renewExclusive(ctx context.Context, claims []*driver.Claim, batc
 }
 
 // renewShared is renewExclusive for shared locks and semaphore slots, with one script per claim.
-func (s *store) renewShared(ctx context.Context, claims []*driver.Claim) {
+func (st *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 	exchanges := make([]exchange, len(claims))
 	requests := make([]*redisconn.Request, len(claims))
 	for i, c := range claims {
 		x := &exchanges[i]
 		x.ttl = redisconn.NewLife(c.TTL, c.Sent)
-		e := c.Data.(*claimState)
+		cs := c.Data.(*claimState)
 		// The lock's key replaces the two keys of the queue, which may not exist. While a Cluster
 		// migrates the hash slot, it refuses a script that names a missing key.
-		args := append(make([]any, 0, 10), &e.keys.Lock, &e.keys.Lock, &e.keys.Lock, e.keys.Holders())
-		x.Request = renewSharedScript.Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, e.slot, e.granted)...)
+		args := append(make([]any, 0, 10), &cs.keys.Lock, &cs.keys.Lock, &cs.keys.Lock, cs.keys.Holders())
+		x.Request = renewSharedScript.Run(len(args), append(args, &c.ID, &c.Owner, &x.ttl, c.Others, cs.slot, cs.granted)...)
 		requests[i] = &x.Request
 	}
-	v := s.sendRenewals(ctx, claims, requests)
+	v := st.sendRenewals(ctx, claims, requests)
 	for i, c := range claims {
 		reply, ok := requests[i].Val().(int64)
 		switch {
@@ -184,7 +184,8 @@ func (s *store) renewShared(ctx context.Context, claims []*driver.Claim) {
 // replicas let that count. Trust counts from the time at which the request was sent.
 func handleRenewal(c *driver.Claim, x *exchange, v verdict) {
 	if c.Err = v.of(c); c.Err == nil {
-		c.State, c.From = driver.Granted, x.ttl.Sent
+		c.State = driver.Granted
+		c.From = x.ttl.Sent
 		c.Data.(*claimState).confirmedTTL.Store(int64(c.TTL))
 	}
 }

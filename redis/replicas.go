@@ -17,14 +17,14 @@ import (
 
 // send sends the requests of a call with the checks that its claims need. A request is for the claim with
 // its index, or is the only one.
-func (s *store) send(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) verdict {
+func (st *store) send(ctx context.Context, claims []*driver.Claim, requests []*redisconn.Request) verdict {
 	var need transport.Checks
 	for _, c := range claims {
 		need.Writes = need.Writes || isChecked(c)
 		need.Required = need.Required || c.Op != driver.Free
 	}
 	keyOf := func(i int) string { return claims[i].Data.(*claimState).keys.Lock }
-	return verdict(s.conn.Send(ctx, requests, keyOf, claims[0].Op == driver.Renew, need))
+	return verdict(st.conn.Send(ctx, requests, keyOf, claims[0].Op == driver.Renew, need))
 }
 
 // isChecked reports whether c gives a lock, or more time than a repeated renewal would restore, or
@@ -55,19 +55,19 @@ func (v verdict) of(c *driver.Claim) error {
 }
 
 // repeatAfter returns when to repeat a request of c that has failed with err, if at all.
-func (s *store) repeatAfter(c *driver.Claim, err error) (delay time.Duration, repeat bool) {
+func (st *store) repeatAfter(c *driver.Claim, err error) (delay time.Duration, repeat bool) {
 	if err == nil {
 		return 0, false
 	}
 	engineRepeats := c.Op == driver.Free // and then knows why the lock may be gone already
-	return s.conn.RepeatAfter(err, isChecked(c), !engineRepeats)
+	return st.conn.RepeatAfter(err, isChecked(c), !engineRepeats)
 }
 
 // IsMultiStep implements [contract.MultiStep], so that neither releases nor the grants of a Cluster's
 // other masters queue behind grants that pause.
-func (s *store) IsMultiStep(c *driver.Claim) bool {
-	return s.conn.HasPaused() && isChecked(c) && errors.Is(s.DelayOf(c.Name), replicas.ErrPaused)
+func (st *store) IsMultiStep(c *driver.Claim) bool {
+	return st.conn.HasPaused() && isChecked(c) && errors.Is(st.DelayOf(c.Name), replicas.ErrPaused)
 }
 
 // DelayOf implements [contract.DelayReporter].
-func (s *store) DelayOf(name string) error { return s.conn.Master(s.ServerOf(name)).Cause() }
+func (st *store) DelayOf(name string) error { return st.conn.Master(st.ServerOf(name)).Cause() }

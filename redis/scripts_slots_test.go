@@ -16,8 +16,8 @@ import (
 
 const holdersKey = lockKey + ":holders"
 
-func (s *store) slotClaim(others int) claim {
-	c := s.claim("n")
+func (st *store) slotClaim(others int) claim {
+	c := st.claim("n")
 	c.Others, c.TTL = others, time.Hour
 	return c
 }

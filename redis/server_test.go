@@ -55,26 +55,26 @@ type claim struct {
 	s *store
 }
 
-func (s *store) claim(name string) claim {
-	c := claim{expect.NewClaim(s, name), s}
+func (st *store) claim(name string) claim {
+	c := claim{expect.NewClaim(st, name), st}
 	c.TTL, c.Owner = time.Minute, "owner of "+name
 	return c
 }
 
-func (s *store) entry(c claim) *claimState { return c.Data.(*claimState) }
+func (st *store) entry(c claim) *claimState { return c.Data.(*claimState) }
 
 // lock returns a claim that has the lock.
-func (s *store) lock(t testing.TB, name string) claim {
+func (st *store) lock(t testing.TB, name string) claim {
 	t.Helper()
-	c := s.claim(name)
+	c := st.claim(name)
 	must(t, c.Take(t.Context()))
 	return c
 }
 
 // enqueue returns a claim that is queued.
-func (s *store) enqueue(t testing.TB, name string) claim {
+func (st *store) enqueue(t testing.TB, name string) claim {
 	t.Helper()
-	c := s.claim(name)
+	c := st.claim(name)
 	c.queue(t)
 	return c
 }

@@ -8,25 +8,25 @@ import (
 )
 
 // sharedKeys returns the keys of the scripts in scripts_shared.go, with room for their arguments.
-func (e *claimState) sharedKeys() []any {
-	return append(make([]any, 0, 14), &e.keys.Lock, &e.keys.Queue, &e.keys.Waiters, e.keys.Holders())
+func (cs *claimState) sharedKeys() []any {
+	return append(make([]any, 0, 14), &cs.keys.Lock, &cs.keys.Queue, &cs.keys.Waiters, cs.keys.Holders())
 }
 
-func (s *store) acquireSharedRequest(c *driver.Claim, e *claimState, x *exchange) redisconn.Request {
-	mayBeMember := e.unanswered || e.written || e.confirmedTTL.Load() != 0
+func (st *store) acquireSharedRequest(c *driver.Claim, cs *claimState, x *exchange) redisconn.Request {
+	mayBeMember := cs.unanswered || cs.written || cs.confirmedTTL.Load() != 0
 	if !mayBeMember { // a repeated request must name the same member
-		e.granted = time.Now().UnixMicro()
+		cs.granted = time.Now().UnixMicro()
 	}
-	args := append(e.sharedKeys(), e.keys.Void())
+	args := append(cs.sharedKeys(), cs.keys.Void())
 	return acquireSharedScript.Run(len(args), append(args,
-		&c.ID, &c.Owner, &x.ttl, s.channelFor(c, e), offerTTL(c).Milliseconds(), c.Others, &s.channels, s.listeners(), e.granted)...)
+		&c.ID, &c.Owner, &x.ttl, st.channelFor(c, cs), offerTTL(c).Milliseconds(), c.Others, &st.channels, st.listeners(), cs.granted)...)
 }
 
-func (s *store) releaseSharedRequest(c *driver.Claim, e *claimState, keys []any) redisconn.Request {
+func (st *store) releaseSharedRequest(c *driver.Claim, cs *claimState, keys []any) redisconn.Request {
 	args := keys
-	if e.unanswered {
-		args = append(args, e.keys.Void())
+	if cs.unanswered {
+		args = append(args, cs.keys.Void())
 	}
 	return releaseSharedScript.Run(len(args), append(args,
-		&c.ID, &s.channels, s.listeners(), c.Keep.Milliseconds(), c.TTL.Milliseconds(), c.Others, &c.Owner, e.slot, e.granted)...)
+		&c.ID, &st.channels, st.listeners(), c.Keep.Milliseconds(), c.TTL.Milliseconds(), c.Others, &c.Owner, cs.slot, cs.granted)...)
 }

@@ -31,11 +31,11 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 	if err := u.Check(); err != nil {
 		return nil, err
 	}
-	s, err := newStore(o, func(o transport.Options) (*transport.Client, error) { return transport.Dial(ctx, &a, o) })
+	st, err := newStore(o, func(o transport.Options) (*transport.Client, error) { return transport.Dial(ctx, &a, o) })
 	if err != nil {
 		return nil, err
 	}
-	return s, nil
+	return st, nil
 }
 
 func parse(u *driver.URL) (transport.Address, Options) {
@@ -64,7 +64,9 @@ func parse(u *driver.URL) (transport.Address, Options) {
 }
 
 func parseAddress(u *driver.URL) transport.Address {
-	server, socket, secure := *u, u.Socket(), "rediss" // the copy shares u's parameters
+	server := *u // the copy shares u's parameters
+	socket := u.Socket()
+	secure := "rediss"
 	switch u.Scheme {
 	case "valkey", "valkeys":
 		secure = "valkeys"
@@ -72,7 +74,8 @@ func parseAddress(u *driver.URL) transport.Address {
 		if u.Hosts != nil || socket != "" || u.Path == "" {
 			u.Mistake("unix:// requires the absolute path of a Redis socket, as in unix:///run/redis.sock?db=0")
 		}
-		socket, server.Path = "/"+u.Path, ""
+		socket = "/" + u.Path
+		server.Path = ""
 	}
 	if u.Has("addr") {
 		for addr := range strings.SplitSeq(u.Str("addr", ""), ",") {
@@ -94,15 +97,17 @@ func parseAddress(u *driver.URL) transport.Address {
 	} else if a.Master != "" {
 		a.Addrs = server.Addrs("26379")
 	}
-	a.SentinelUser, a.SentinelPassword = redisconn.Merge(u, s.Name("sentinel_user"), user), redisconn.Merge(u, s.Name("sentinel_password"), password)
+	a.SentinelUser = redisconn.Merge(u, s.Name("sentinel_user"), user)
+	a.SentinelPassword = redisconn.Merge(u, s.Name("sentinel_password"), password)
 	a.Cluster = u.Bool("cluster", len(a.Addrs) > 1 && a.Master == "")
 	if a.Unix = socket != ""; a.Unix {
 		a.Addrs = append(a.Addrs, socket)
 	}
+	severalServers := len(a.Addrs) > 1 || a.Cluster || a.Master != ""
 	switch {
 	case len(a.Addrs) == 0:
 		u.Mistake("no host: write %s://localhost:6379", u.Scheme)
-	case a.Unix && (len(a.Addrs) > 1 || a.Cluster || a.Master != "" || a.TLS != nil):
+	case a.Unix && (severalServers || a.TLS != nil):
 		u.Mistake("a Unix socket cannot be combined with TLS, a Cluster or Sentinels")
 	case a.Master != "" && a.Cluster:
 		u.Mistake("sentinel and cluster are mutually exclusive")

@@ -27,35 +27,37 @@ func (v *vote) ageRivals(sent driver.Instant) {
 	if len(v.rivals) == 0 {
 		return
 	}
-	h := v.h
+	cs := v.cs
 	for i := range v.rivals {
 		r := &v.rivals[i]
-		if at := slices.IndexFunc(h.lastRivals, func(last rival) bool { return last.value == r.value }); at >= 0 {
-			r.unchanged = h.lastRivals[at].unchanged + sent.Sub(h.lastContested)
+		if at := slices.IndexFunc(cs.lastRivals, func(last rival) bool { return last.value == r.value }); at >= 0 {
+			r.unchanged = cs.lastRivals[at].unchanged + sent.Sub(cs.lastContested)
 		}
 	}
-	h.lastRivals, h.lastContested, h.firstContested = v.rivals, sent, cmp.Or(h.firstContested, sent)
+	cs.lastRivals = v.rivals
+	cs.lastContested = sent
+	cs.firstContested = cmp.Or(cs.firstContested, sent)
 }
 
 // isHeld reports whether a rival holds the lock, rather than competes for it. The entries of a
 // competitor change with each of its rounds.
 func (v *vote) isHeld(clocks *voters.Comparison) bool {
-	s := v.h.s
-	unknown := len(s.nodes) - len(v.left) // servers on which a holder may have, or have had, the lock
-	for i := range s.nodes {
-		if v.yes&(1<<i) != 0 && s.clocks.Steady(clocks, i) {
+	st := v.cs.st
+	unknown := len(st.nodes) - len(v.left) // servers on which a holder may have, or have had, the lock
+	for i := range st.nodes {
+		if v.yes&(1<<i) != 0 && st.clocks.Steady(clocks, i) {
 			unknown--
 		}
 	}
 	// Each server names only one of its readers, whose release may be on its way.
-	if v.readers > 0 && v.readers+unknown >= s.quorum && v.h.lastContested.Sub(v.h.firstContested) >= settleTime {
+	if v.readers > 0 && v.readers+unknown >= st.quorum && v.cs.lastContested.Sub(v.cs.firstContested) >= settleTime {
 		return true
 	}
 	return slices.ContainsFunc(v.rivals, func(r rival) bool {
-		if r.servers >= s.quorum {
+		if r.servers >= st.quorum {
 			return !r.mixed || r.unchanged > 0 // it may have yielded the entries of its earlier rounds
 		}
-		return r.servers+unknown >= s.quorum && r.unchanged >= settleTime
+		return r.servers+unknown >= st.quorum && r.unchanged >= settleTime
 	})
 }
 
@@ -64,6 +66,6 @@ func (v *vote) isHeld(clocks *voters.Comparison) bool {
 // does not count: it is gone, or it would have asked again.
 func (v *vote) hasPrecedence() bool {
 	return v.yes != 0 && !v.isOutvoted() && !slices.ContainsFunc(v.rivals, func(r rival) bool {
-		return r.unchanged == 0 && cmp.Or(cmp.Compare(r.arrival, v.h.arrival), cmp.Compare(r.id, v.h.id)) < 0
+		return r.unchanged == 0 && cmp.Or(cmp.Compare(r.arrival, v.cs.arrival), cmp.Compare(r.id, v.cs.id)) < 0
 	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func askOne(ctx context.Context, r *round, server int) {
-	r.s.taking.Add(1)
+	r.st.taking.Add(1)
 	r.ask(ctx, server)
 }
 

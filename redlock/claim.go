@@ -17,7 +17,7 @@ import (
 // Every answer of a server is recorded here, even after the call has returned. If the claim is over
 // by then, or has yielded the request, the server's sweeper frees what the request took.
 type claimState struct {
-	s         *store
+	st        *store
 	keys      lockKeys
 	shared    bool // it is a reader
 	id, owner string
@@ -90,56 +90,56 @@ const (
 	cleared                      // whatever was stored is freed or has expired
 )
 
-func (s *store) stateOf(c *driver.Claim) *claimState {
-	h, _ := c.Data.(*claimState)
-	if h == nil {
-		h = &claimState{
-			s: s, keys: s.keysOf(c.Name), shared: c.Others == driver.Any, id: c.ID, owner: c.Owner,
-			arrival: s.clocks.Now(), nodes: make([]nodeState, len(s.nodes)),
+func (st *store) stateOf(c *driver.Claim) *claimState {
+	cs, _ := c.Data.(*claimState)
+	if cs == nil {
+		cs = &claimState{
+			st: st, keys: st.keysOf(c.Name), shared: c.Others == driver.Any, id: c.ID, owner: c.Owner,
+			arrival: st.clocks.Now(), nodes: make([]nodeState, len(st.nodes)),
 		}
-		c.Data = h
+		c.Data = cs
 	}
-	return h
+	return cs
 }
 
 // begin records a new request to the given servers, and returns its number. Until the grant that
 // is the time, so that an entry shows since when the lock is held. Later copies count on from there.
-func (h *claimState) begin(ttl time.Duration, to []int) (number int64) {
-	now := h.s.clocks.Now()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.number++
-	if !h.wasHeld {
-		h.number = max(h.number, now)
-		h.first = cmp.Or(h.first, h.number)
+func (cs *claimState) begin(ttl time.Duration, to []int) (number int64) {
+	now := cs.st.clocks.Now()
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.number++
+	if !cs.wasHeld {
+		cs.number = max(cs.number, now)
+		cs.first = cmp.Or(cs.first, cs.number)
 	}
-	h.extendExpiry(ttl)
+	cs.extendExpiry(ttl)
 	select {
-	case <-h.wakeup: // this request makes a pending wake-up redundant
+	case <-cs.wakeup: // this request makes a pending wake-up redundant
 	default:
 	}
 	for _, i := range to {
-		h.nodes[i].inFlight++
-		h.nodes[i].offered = false
+		cs.nodes[i].inFlight++
+		cs.nodes[i].offered = false
 	}
-	return h.number
+	return cs.number
 }
 
-// extendExpiry notes that a request may make the lock live for ttl. h.mu is held.
-func (h *claimState) extendExpiry(ttl time.Duration) {
+// extendExpiry notes that a request may make the lock live for ttl. cs.mu is held.
+func (cs *claimState) extendExpiry(ttl time.Duration) {
 	ttl = max(ttl, redisconn.QueueLife+offerTTL) // of a forgotten place in the queue
-	end := driver.Now().Add(ttl + h.s.roundTimeout() + h.s.o.NodeTimeout + voters.MaxSkew)
-	if end.Sub(h.expiry) > 0 {
-		h.expiry = end
+	end := driver.Now().Add(ttl + cs.st.roundTimeout() + cs.st.o.NodeTimeout + voters.MaxSkew)
+	if end.Sub(cs.expiry) > 0 {
+		cs.expiry = end
 	}
 }
 
 // recordAcquire records the answer of server i to a request for the lock. enqueues says that the
 // request also asked for a place in the queue. If there was no answer, the server may execute the
 // request until latest. If the claim no longer wants what the request took, the sweeper frees it.
-func (h *claimState) recordAcquire(i int, number int64, enqueues bool, answer any, latest int64, err error) {
-	h.mu.Lock()
-	s := &h.nodes[i]
+func (cs *claimState) recordAcquire(i int, number int64, enqueues bool, answer any, latest int64, err error) {
+	cs.mu.Lock()
+	s := &cs.nodes[i]
 	s.inFlight--
 	s.takeSinceRelease = true
 	granted := answer == replyYes
@@ -165,27 +165,27 @@ func (h *claimState) recordAcquire(i int, number int64, enqueues bool, answer an
 			s.number = 0
 		}
 	}
-	mustFree := h.over && s.presence == maybePresent
+	mustFree := cs.over && s.presence == maybePresent
 	mustYield := yielded && (granted || unanswered)
-	h.finishRelease()
-	h.mu.Unlock()
+	cs.finishRelease()
+	cs.mu.Unlock()
 	if mustFree || mustYield {
-		h.s.nodes[i].sweeper.add(h)
+		cs.st.nodes[i].sweeper.add(cs)
 	}
 }
 
 // granted notes that a majority granted the lock.
-func (h *claimState) granted() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.wasHeld = true
-	h.unlisten()
+func (cs *claimState) granted() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.wasHeld = true
+	cs.unlisten()
 }
 
-// remaining counts the servers that may store something for the claim. h.mu is held.
-func (h *claimState) remaining() (n int) {
-	for i := range h.nodes {
-		if s := &h.nodes[i]; s.presence == maybePresent || s.inFlight > 0 {
+// remaining counts the servers that may store something for the claim. cs.mu is held.
+func (cs *claimState) remaining() (n int) {
+	for i := range cs.nodes {
+		if s := &cs.nodes[i]; s.presence == maybePresent || s.inFlight > 0 {
 			n++
 		}
 	}
@@ -193,15 +193,15 @@ func (h *claimState) remaining() (n int) {
 }
 
 // isClean reports whether no server stores anything for the claim.
-func (h *claimState) isClean() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.remaining() == 0
+func (cs *claimState) isClean() bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return cs.remaining() == 0
 }
 
 // isExpired reports whether all that the servers stored for the claim has expired.
-func (h *claimState) isExpired(now driver.Instant) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.expiry.Reached(now)
+func (cs *claimState) isExpired(now driver.Instant) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return cs.expiry.Reached(now)
 }

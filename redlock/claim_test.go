@@ -17,7 +17,7 @@ func offlineClaim(t *testing.T, servers int) (*store, *claimState) {
 	s.workers = workerpool.New(s.life, func(job func()) { job() })
 	s.sweepDeadline = &sharedDeadline{life: s.life, after: time.Second}
 	for i := range servers {
-		n := &node{s: s, i: i}
+		n := &node{st: s, i: i}
 		n.sweeper = newSweeper(n)
 		n.sweeper.closed = true
 		s.nodes = append(s.nodes, n)

@@ -22,18 +22,18 @@ import (
 
 // connect checks all servers when the Locker is opened. It refuses those that must not vote,
 // and logs why the first Acquire may have to wait.
-func (s *store) connect(ctx context.Context, log *slog.Logger) error {
+func (st *store) connect(ctx context.Context, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	errs, err := s.openAll(ctx)
+	errs, err := st.openAll(ctx)
 	if err != nil {
 		return err
 	}
 	var down, refused []error
 	var waits []time.Duration
 	runs := make(map[string]string)
-	samples := make([]voters.Sample, len(s.nodes))
-	for i, n := range s.nodes {
+	samples := make([]voters.Sample, len(st.nodes))
+	for i, n := range st.nodes {
 		err := errs[i]
 		switch {
 		case errors.Is(err, voters.ErrReplica):
@@ -62,7 +62,7 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		}
 		return errclass.Login(attempts...)
 	}
-	if len(down) == len(s.nodes) {
+	if len(down) == len(st.nodes) {
 		return fmt.Errorf("%w: none of the %d servers is reachable: %w", driver.ErrUnavailable, len(down), errors.Join(append(down, ctx.Err())...))
 	}
 	for _, err := range down {
@@ -74,15 +74,15 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 		log.Warn(message, "err", err)
 	}
 	slices.Sort(waits)
-	if !s.readOnly && len(waits) >= s.quorum && waits[s.quorum-1] > 0 {
-		wait := max(waits[s.quorum-1].Round(time.Second), time.Second)
+	if !st.readOnly && len(waits) >= st.quorum && waits[st.quorum-1] > 0 {
+		wait := max(waits[st.quorum-1].Round(time.Second), time.Second)
 		log.Warn("lock: Redlock grants no lock yet: wait "+wait.String()+" for the quarantine of new, restarted or flushed servers to end",
-			"for", wait, "servers", len(s.nodes))
+			"for", wait, "servers", len(st.nodes))
 	}
-	clocks := s.clocks.Compare(driver.Now(), samples)
-	s.clocks.Settle(&clocks)
-	for i, n := range s.nodes {
-		if err := s.clocks.Why(&clocks, i); err != nil {
+	clocks := st.clocks.Compare(driver.Now(), samples)
+	st.clocks.Settle(&clocks)
+	for i, n := range st.nodes {
+		if err := st.clocks.Why(&clocks, i); err != nil {
 			log.Warn("lock: Redlock server excluded from the quorum", "server", n.Addr, "err", err)
 		}
 	}
@@ -91,13 +91,13 @@ func (s *store) connect(ctx context.Context, log *slog.Logger) error {
 
 // openAll returns each server's error. If so many refuse that no quorum is left, it returns a
 // refusal instead, without waiting for the others.
-func (s *store) openAll(ctx context.Context) ([]error, error) {
+func (st *store) openAll(ctx context.Context) ([]error, error) {
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
 	var refusals atomic.Int64
-	errs := s.askAll(ctx, func(ctx context.Context, n *node) error {
+	errs := st.askAll(ctx, func(ctx context.Context, n *node) error {
 		err := n.open(ctx)
-		if errors.Is(err, lock.ErrRefused) && len(s.nodes)-int(refusals.Add(1)) < s.quorum {
+		if errors.Is(err, lock.ErrRefused) && len(st.nodes)-int(refusals.Add(1)) < st.quorum {
 			refuse(fmt.Errorf("%s: %w", n.Addr, err))
 		}
 		return err
@@ -113,20 +113,21 @@ func (n *node) open(ctx context.Context) error {
 	// Nobody has this lock, so freeing it writes nothing. But like every request it names keys
 	// of different hash slots, and reads keys that it does not name.
 	id := rand.Text()
-	keys := lockKeys{lock: n.s.keyspace.Internal() + "{~" + id + "}"}
+	keys := lockKeys{lock: n.st.keyspace.Internal() + "{~" + id + "}"}
 	_, _, probeErr := n.exec(ctx, noGrants, []operation{{opFree, &keys, &id, new(int64)}})
 	if probeErr != nil && !redisconn.Answered(probeErr) {
 		return redisconn.DiagnoseHangUp(ctx, n.Client.Theirs.Options(), redisconn.Explain(probeErr))
 	}
 	if redisconn.MayHaveHooks(n.Client.Theirs) {
-		if err := redisconn.CheckHooks(ctx, n.Client, n.s.keyspace.Internal()); err != nil {
+		if err := redisconn.CheckHooks(ctx, n.Client, n.st.keyspace.Internal()); err != nil {
 			return err
 		}
 	}
-	cannotPublish, err := redisconn.CheckRights(ctx, n.Client, n.s.keyspace.Internal(), n.channels, false)
+	cannotPublish, err := redisconn.CheckRights(ctx, n.Client, n.st.keyspace.Internal(), n.channels, false)
 	n.cannotPublish.Store(cannotPublish)
 	err = cmp.Or(err, redisconn.Explain(probeErr)) // the first names the command that is refused
-	if probeErr != nil && errors.Is(err, driver.ErrUnavailable) && !redisconn.Unsent(probeErr) && strings.Contains(probeErr.Error(), "script") {
+	scriptFailed := probeErr != nil && !redisconn.Unsent(probeErr) && strings.Contains(probeErr.Error(), "script")
+	if scriptFailed && errors.Is(err, driver.ErrUnavailable) {
 		return fmt.Errorf("%w: the server cannot run the lock script: %s", lock.ErrRefused, strings.TrimPrefix(err.Error(), driver.ErrUnavailable.Error()+": "))
 	}
 	return err

@@ -15,19 +15,20 @@ var _ driver.Detacher = (*store)(nil)
 
 // Detach implements [driver.Detacher]. It renews the lock on a majority, and then tries to put it
 // on the other servers, since no renewal will.
-func (s *store) Detach(ctx context.Context, c *driver.Claim) {
-	c.Op, c.Answer = driver.Renew, driver.Answer{}
-	renewed := s.runRenewal(ctx, []*driver.Claim{c}).asked[0].yes
+func (st *store) Detach(ctx context.Context, c *driver.Claim) {
+	c.Op = driver.Renew
+	c.Answer = driver.Answer{}
+	renewed := st.runRenewal(ctx, []*driver.Claim{c}).asked[0].yes
 	if c.State != driver.Granted {
 		return
 	}
-	h := s.stateOf(c)
-	h.markReleased() // a late refill could bring the lock back after another process has freed it
-	ctx, cancel := context.WithTimeout(ctx, min(s.o.NodeTimeout, c.TTL/4))
+	cs := st.stateOf(c)
+	cs.markReleased() // a late refill could bring the lock back after another process has freed it
+	ctx, cancel := context.WithTimeout(ctx, min(st.o.NodeTimeout, c.TTL/4))
 	defer cancel()
-	s.poll(ctx, ctx, func(i int) {
+	st.poll(ctx, ctx, func(i int) {
 		if renewed&(1<<i) == 0 {
-			s.nodes[i].copyLock(ctx, h, h.renewalTTL(c.TTL))
+			st.nodes[i].copyLock(ctx, cs, cs.renewalTTL(c.TTL))
 		}
 	}, func() bool { return false })
 }
@@ -38,16 +39,17 @@ const copyRetryDelay = 20 * time.Millisecond
 
 // copyLock asks the server for a lock that a majority has just confirmed, until it fails or gives
 // the lock, or ctx ends.
-func (n *node) copyLock(ctx context.Context, h *claimState, ttl time.Duration) {
+func (n *node) copyLock(ctx context.Context, cs *claimState, ttl time.Duration) {
 	for ctx.Err() == nil {
-		number := h.begin(ttl, []int{n.i})
-		entry, ms := h.entry(number, h.owner), ttl.Milliseconds()
-		answers, t, err := n.acquire(ctx, []operation{{opTake, &h.keys, &entry, &ms}}, true)
+		number := cs.begin(ttl, []int{n.i})
+		entry := cs.entry(number, cs.owner)
+		ms := ttl.Milliseconds()
+		answers, t, err := n.acquire(ctx, []operation{{opTake, &cs.keys, &entry, &ms}}, true)
 		answer := any(nil)
 		if err == nil {
 			answer = answers[0]
 		}
-		h.recordAcquire(n.i, number, false, answer, t.latest, err)
+		cs.recordAcquire(n.i, number, false, answer, t.latest, err)
 		if _, held := answer.(string); !held {
 			return
 		}
@@ -59,42 +61,50 @@ func (n *node) copyLock(ctx context.Context, h *claimState, ttl time.Duration) {
 }
 
 // Resume implements [driver.Detacher]. It rebuilds the claim from its entries, and renews it.
-func (s *store) Resume(ctx context.Context, c *driver.Claim) {
-	if err := s.keyspace.CheckName(c.Name); err != nil {
+func (st *store) Resume(ctx context.Context, c *driver.Claim) {
+	if err := st.keyspace.CheckName(c.Name); err != nil {
 		c.Answer = driver.Answer{State: driver.Gone, Err: err}
 		return
 	}
-	c.Op, c.Data = driver.Renew, nil
-	h, id, sent := s.stateOf(c), c.ID, driver.Now()
-	entries, errs := s.gather(ctx, func(ctx context.Context, n *node) (foundEntry, error) {
-		answers, _, err := n.exec(ctx, noGrants, []operation{{opFind, &h.keys, &id, new(int64)}})
+	c.Op = driver.Renew
+	c.Data = nil
+	cs := st.stateOf(c)
+	id := c.ID
+	sent := driver.Now()
+	entries, errs := st.gather(ctx, func(ctx context.Context, n *node) (foundEntry, error) {
+		answers, _, err := n.exec(ctx, noGrants, []operation{{opFind, &cs.keys, &id, new(int64)}})
 		if err != nil {
 			return foundEntry{}, err
 		}
 		return parseFound(answers[0]), nil
 	})
 	// Its requests must supersede those of earlier processes, also at servers that did not answer.
-	h.number, h.wasHeld, h.resumed = s.clocks.Now(), true, true
+	cs.number = st.clocks.Now()
+	cs.wasHeld = true
+	cs.resumed = true
 	var left []time.Duration
 	var failed []error
 	for i, e := range entries {
-		h.nodes[i] = nodeState{number: e.number, presence: maybePresent}
+		cs.nodes[i] = nodeState{number: e.number, presence: maybePresent}
 		if errs[i] != nil {
-			h.nodes[i].findErr = s.nodes[i].Classify(errs[i])
-			failed = append(failed, h.nodes[i].findErr)
+			cs.nodes[i].findErr = st.nodes[i].Classify(errs[i])
+			failed = append(failed, cs.nodes[i].findErr)
 		} else if e.number > 0 {
-			h.number, h.arrival, h.owner, left = max(h.number, e.number), e.arrival, e.owner, append(left, e.left)
+			cs.number = max(cs.number, e.number)
+			cs.arrival = e.arrival
+			cs.owner = e.owner
+			left = append(left, e.left)
 		}
 	}
 	switch {
-	case len(left) >= s.quorum:
+	case len(left) >= st.quorum:
 		slices.Sort(left)
-		h.detachedUntil = sent.Add(min(left[len(left)-s.quorum], s.o.MaxTTL))
-		s.renew(ctx, []*driver.Claim{c})
-	case len(left)+len(failed) < s.quorum:
+		cs.detachedUntil = sent.Add(min(left[len(left)-st.quorum], st.o.MaxTTL))
+		st.renew(ctx, []*driver.Claim{c})
+	case len(left)+len(failed) < st.quorum:
 		c.Answer = driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 	default:
-		c.Answer = driver.Answer{Err: s.quorumError(fmt.Sprintf("%d of %d servers have the lock, %d are needed", len(left), len(s.nodes), s.quorum), failed)}
+		c.Answer = driver.Answer{Err: st.quorumError(fmt.Sprintf("%d of %d servers have the lock, %d are needed", len(left), len(st.nodes), st.quorum), failed)}
 	}
 }
 
@@ -114,25 +124,26 @@ func parseFound(reply any) (e foundEntry) {
 		ms, _ := strconv.ParseInt(m[1], 10, 64)
 		e.arrival, _ = strconv.ParseInt(m[2], 10, 64)
 		e.number, _ = strconv.ParseInt(m[3], 10, 64)
-		e.left, e.owner = time.Duration(ms)*time.Millisecond, m[4]
+		e.left = time.Duration(ms) * time.Millisecond
+		e.owner = m[4]
 	}
 	return e
 }
 
 // renewalTTL returns ttl, or what is left of a resumed lock if that is more. A server that has
 // lost the lock then gets it for as long as the others have it.
-func (h *claimState) renewalTTL(ttl time.Duration) time.Duration {
-	if !h.resumed {
+func (cs *claimState) renewalTTL(ttl time.Duration) time.Duration {
+	if !cs.resumed {
 		return ttl
 	}
-	return max(ttl, h.detachedUntil.Left(driver.Now()))
+	return max(ttl, cs.detachedUntil.Left(driver.Now()))
 }
 
 // Namespace implements [driver.Detacher]. It does not depend on the order of the servers.
-func (s *store) Namespace() string {
+func (st *store) Namespace() string {
 	db := 0
-	for _, n := range s.nodes {
+	for _, n := range st.nodes {
 		db = max(db, n.Client.Theirs.Options().DB)
 	}
-	return s.keyspace.Namespace(db)
+	return st.keyspace.Namespace(db)
 }

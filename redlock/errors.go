@@ -14,9 +14,9 @@ import (
 
 // quorumError returns one error for all servers' errors. It is ErrUnavailable unless all are
 // permanent, and leave no majority.
-func (s *store) quorumError(message string, errs []error) error {
+func (st *store) quorumError(message string, errs []error) error {
 	kind := driver.ErrUnavailable
-	if len(errs) > len(s.nodes)-s.quorum && !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, kind) }) {
+	if len(errs) > len(st.nodes)-st.quorum && !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, kind) }) {
 		return fmt.Errorf("%s: %w", message, errors.Join(errs...))
 	}
 	if len(errs) == 0 {

@@ -100,8 +100,8 @@ func decide(read func() (entries []driver.Entry, undecided []string, err error))
 
 // Inspect implements [driver.Inspector]. It returns the waiters of the server that has
 // most. It does not call a lock free that may be held with servers that do not answer.
-func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
-	all, err := decide(func() ([]driver.Entry, []string, error) { return s.inspect(ctx, name) })
+func (st *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error) {
+	all, err := decide(func() ([]driver.Entry, []string, error) { return st.inspect(ctx, name) })
 	if err != nil {
 		return nil, err
 	}
@@ -110,12 +110,12 @@ func (s *store) Inspect(ctx context.Context, name string) ([]driver.Entry, error
 
 // inspect asks the servers once. If nobody has a majority, undecided has the IDs of the claims
 // that may have one with the servers that did not answer.
-func (s *store) inspect(ctx context.Context, name string) (entries []driver.Entry, undecided []string, err error) {
+func (st *store) inspect(ctx context.Context, name string) (entries []driver.Entry, undecided []string, err error) {
 	var b ballot
 	var waiting []driver.Entry
-	silent := len(s.nodes)
-	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
-		all, err := s.keyspace.Inspect(ctx, n.Client, name)
+	silent := len(st.nodes)
+	err = st.askMajority(ctx, func(ctx context.Context, n *node) error {
+		all, err := st.keyspace.Inspect(ctx, n.Client, name)
 		for len(all) > 0 && !all[0].Waits {
 			b.add(all[0])
 			all = all[1:]
@@ -134,10 +134,12 @@ func (s *store) inspect(ctx context.Context, name string) (entries []driver.Entr
 		return nil, nil, err
 	}
 	b.mu.Lock()
-	waiters, unanswered := waiting, silent // a late answer may still change them
+	// These are copies, since a late answer may still change the originals.
+	waiters := waiting
+	unanswered := silent
 	b.mu.Unlock()
-	undecided = b.undecided(s.quorum, unanswered)
-	holders := b.holders(s.quorum)
+	undecided = b.undecided(st.quorum, unanswered)
+	holders := b.holders(st.quorum)
 	if holders != nil {
 		undecided = nil
 	}
@@ -146,9 +148,9 @@ func (s *store) inspect(ctx context.Context, name string) (entries []driver.Entr
 
 // List implements [driver.Inspector]. After the holders that it is sure of, it yields an error if
 // further locks may be held with servers that do not answer.
-func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
+func (st *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	return func(yield func(driver.Entry, error) bool) {
-		all, err := decide(func() ([]driver.Entry, []string, error) { return s.list(ctx, prefix) })
+		all, err := decide(func() ([]driver.Entry, []string, error) { return st.list(ctx, prefix) })
 		for _, e := range all {
 			if !yield(e, nil) {
 				return
@@ -161,11 +163,11 @@ func (s *store) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry,
 }
 
 // list scans the servers once.
-func (s *store) list(ctx context.Context, prefix string) (entries []driver.Entry, undecided []string, err error) {
+func (st *store) list(ctx context.Context, prefix string) (entries []driver.Entry, undecided []string, err error) {
 	var b ballot
 	var answered atomic.Int32
-	err = s.askMajority(ctx, func(ctx context.Context, n *node) error {
-		for e, err := range s.keyspace.List(ctx, n.Client, prefix) {
+	err = st.askMajority(ctx, func(ctx context.Context, n *node) error {
+		for e, err := range st.keyspace.List(ctx, n.Client, prefix) {
 			if err != nil {
 				return err
 			}
@@ -179,20 +181,20 @@ func (s *store) list(ctx context.Context, prefix string) (entries []driver.Entry
 	if err != nil {
 		return nil, nil, err
 	}
-	undecided = b.undecided(s.quorum, len(s.nodes)-int(answered.Load()))
-	return append(b.holders(s.quorum), b.waiting(s.quorum)...), undecided, nil
+	undecided = b.undecided(st.quorum, len(st.nodes)-int(answered.Load()))
+	return append(b.holders(st.quorum), b.waiting(st.quorum)...), undecided, nil
 }
 
 // Revoke implements [driver.Inspector]. It frees only a lock that its holder has released.
-func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
+func (st *store) Revoke(ctx context.Context, e driver.Entry) error {
 	var others atomic.Int32
 	var released atomic.Bool
-	err := s.askMajority(ctx, func(ctx context.Context, n *node) error {
+	err := st.askMajority(ctx, func(ctx context.Context, n *node) error {
 		if found, marked, err := n.revokeReader(ctx, e); found || err != nil {
 			released.CompareAndSwap(false, marked)
 			return err
 		}
-		err := s.keyspace.Revoke(ctx, n.Client, e)
+		err := st.keyspace.Revoke(ctx, n.Client, e)
 		if errors.Is(err, driver.ErrTaken) {
 			others.Add(1)
 			return errors.New("the holder has no entry on this server")
@@ -200,9 +202,9 @@ func (s *store) Revoke(ctx context.Context, e driver.Entry) error {
 		return err
 	})
 	if err == nil && released.Load() { // one server's mark proves it, and the others may never get theirs
-		return s.askMajority(ctx, func(ctx context.Context, n *node) error { return n.freeReader(ctx, e) })
+		return st.askMajority(ctx, func(ctx context.Context, n *node) error { return n.freeReader(ctx, e) })
 	}
-	if err != nil && int(others.Load()) > len(s.nodes)-s.quorum {
+	if err != nil && int(others.Load()) > len(st.nodes)-st.quorum {
 		return driver.ErrTaken
 	}
 	return err

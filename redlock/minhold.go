@@ -1,8 +1,8 @@
 package redlock
 
 // markReleased notes that only MinHold or a ticket keeps the lock, so that no server is refilled.
-func (h *claimState) markReleased() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.released = true
+func (cs *claimState) markReleased() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.released = true
 }

@@ -16,7 +16,7 @@ import (
 // node is one server.
 type node struct {
 	*voters.Server
-	s             *store
+	st            *store
 	i             int    // its index in store.nodes
 	mark          string // the key of the server's mark
 	channels      string
@@ -25,9 +25,9 @@ type node struct {
 	cannotPublish atomic.Bool // the user may not publish there, so waiters poll
 }
 
-func (s *store) newNode(i int) *node {
-	prefix := s.keyspace.Internal()
-	n := &node{Server: s.servers.Servers[i], s: s, i: i, mark: prefix + markKey, channels: prefix + channelPrefix}
+func (st *store) newNode(i int) *node {
+	prefix := st.keyspace.Internal()
+	n := &node{Server: st.servers.Servers[i], st: st, i: i, mark: prefix + markKey, channels: prefix + channelPrefix}
 	n.sweeper = newSweeper(n)
 	n.sub = redisconn.NewSubscription(n.Client, n.channels, true, nil)
 	return n
@@ -109,7 +109,7 @@ func (n *node) exec(ctx context.Context, t *conditions, operations []operation) 
 func (n *node) execTimed(wanted context.Context, t *conditions, operations []operation) ([]any, error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(wanted))
 	defer cancel()
-	timeout := n.s.o.NodeTimeout
+	timeout := n.st.o.NodeTimeout
 	stop := context.AfterFunc(wanted, cancel)
 	t.written = func() {
 		stop()

@@ -18,19 +18,19 @@ import (
 // answers change nothing, or when ctx or bound is done; ask still handles the answers that
 // come later. early reports whether poll returned before the last answer because of
 // decided.
-func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func() bool) (early bool) {
-	answers := make(chan struct{}, len(s.nodes))
-	for i := range s.nodes {
-		s.workers.Go(func() {
+func (st *store) poll(ctx, bound context.Context, ask func(i int), decided func() bool) (early bool) {
+	answers := make(chan struct{}, len(st.nodes))
+	for i := range st.nodes {
+		st.workers.Go(func() {
 			ask(i)
 			answers <- struct{}{}
 		})
 	}
-	for n := range s.nodes {
+	for n := range st.nodes {
 		select {
 		case <-answers:
 			if decided() {
-				return n < len(s.nodes)-1
+				return n < len(st.nodes)-1
 			}
 		case <-bound.Done():
 			return false
@@ -44,27 +44,27 @@ func (s *store) poll(ctx, bound context.Context, ask func(i int), decided func()
 // pollTimed is poll for requests that take or confirm locks. The ctx of ask is canceled after
 // roundTimeout, or minorityWait after the result is decided or settled: the other servers should
 // get the request too.
-func (s *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i int), decided func() (decided, settled bool)) (early bool) {
-	life := ctxvalues.With(s.life, ctx)
+func (st *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i int), decided func() (decided, settled bool)) (early bool) {
+	life := ctxvalues.With(st.life, ctx)
 	defer life.Source.Detach()
 	wanted, cancel := context.WithCancel(life)
-	timer := time.AfterFunc(s.roundTimeout(), cancel)
+	timer := time.AfterFunc(st.roundTimeout(), cancel)
 	var finished atomic.Int32
 	finish := func() {
-		if int(finished.Add(1)) > len(s.nodes) { // each ask, and this call
+		if int(finished.Add(1)) > len(st.nodes) { // each ask, and this call
 			timer.Stop()
 			cancel()
 		}
 	}
 	defer finish()
-	defer timer.Reset(s.minorityWait)
-	return s.poll(ctx, wanted, func(i int) {
+	defer timer.Reset(st.minorityWait)
+	return st.poll(ctx, wanted, func(i int) {
 		ask(wanted, i)
 		finish()
 	}, func() bool {
 		decided, settled := decided()
 		if settled {
-			timer.Reset(s.minorityWait)
+			timer.Reset(st.minorityWait)
 		}
 		return decided
 	})
@@ -73,30 +73,30 @@ func (s *store) pollTimed(ctx context.Context, ask func(ctx context.Context, i i
 // askAll calls ask for all servers at once, and returns the error of each. Once a majority has
 // succeeded, askAll waits for the other servers as long as the majority took, plus the greater of a
 // second and NodeTimeout, but at most half the time that ctx has left. A call may outlast askAll.
-func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) error) []error {
+func (st *store) askAll(ctx context.Context, ask func(context.Context, *node) error) []error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
 		i   int
 		err error
 	}
-	results := make(chan result, len(s.nodes))
+	results := make(chan result, len(st.nodes))
 	began := time.Now()
-	for i, n := range s.nodes {
+	for i, n := range st.nodes {
 		go func() { results <- result{i, ask(ctx, n)} }()
 	}
-	errs := slices.Repeat([]error{fmt.Errorf("%w: request timed out", driver.ErrUnavailable)}, len(s.nodes))
+	errs := slices.Repeat([]error{fmt.Errorf("%w: request timed out", driver.ErrUnavailable)}, len(st.nodes))
 	var enough <-chan time.Time
 	var succeeded int
-	for range s.nodes {
+	for range st.nodes {
 		select {
 		case r := <-results:
 			errs[r.i] = r.err
 			if r.err == nil {
 				succeeded++
 			}
-			if succeeded == s.quorum && enough == nil {
-				wait := time.Since(began) + max(time.Second, s.o.NodeTimeout)
+			if succeeded == st.quorum && enough == nil {
+				wait := time.Since(began) + max(time.Second, st.o.NodeTimeout)
 				if deadline, ok := ctx.Deadline(); ok {
 					wait = min(wait, time.Until(deadline)/2)
 				}
@@ -112,10 +112,10 @@ func (s *store) askAll(ctx context.Context, ask func(context.Context, *node) err
 }
 
 // gather is askAll for calls with a result, which is the zero value where they fail.
-func (s *store) gather[T any](ctx context.Context, ask func(context.Context, *node) (T, error)) ([]T, []error) {
-	written := make([]T, len(s.nodes))
-	results := make([]T, len(s.nodes))
-	errs := s.askAll(ctx, func(ctx context.Context, n *node) (err error) {
+func (st *store) gather[T any](ctx context.Context, ask func(context.Context, *node) (T, error)) ([]T, []error) {
+	written := make([]T, len(st.nodes))
+	results := make([]T, len(st.nodes))
+	errs := st.askAll(ctx, func(ctx context.Context, n *node) (err error) {
 		written[n.i], err = ask(ctx, n)
 		return err
 	})
@@ -129,22 +129,22 @@ func (s *store) gather[T any](ctx context.Context, ask func(context.Context, *no
 
 // askMajority calls ask for all servers at once. It returns the errors unless ask succeeds for a
 // majority.
-func (s *store) askMajority(ctx context.Context, ask func(context.Context, *node) error) error {
-	errs := s.askAll(ctx, ask)
+func (st *store) askMajority(ctx context.Context, ask func(context.Context, *node) error) error {
+	errs := st.askAll(ctx, ask)
 	for i, err := range errs {
 		if err != nil {
-			errs[i] = fmt.Errorf("%s: %w", s.nodes[i].Addr, err)
+			errs[i] = fmt.Errorf("%s: %w", st.nodes[i].Addr, err)
 		}
 	}
 	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-	if len(s.nodes)-len(failed) >= s.quorum {
+	if len(st.nodes)-len(failed) >= st.quorum {
 		return nil
 	}
 	err := errors.Join(failed...)
 	someTemporary := errors.Is(err, driver.ErrUnavailable)
 	somePermanent := errors.Is(err, lock.ErrRefused) || errors.Is(err, driver.ErrUnsupported)
 	if someTemporary && somePermanent {
-		return s.quorumError("no majority has answered", failed)
+		return st.quorumError("no majority has answered", failed)
 	}
 	return err
 }
@@ -157,23 +157,23 @@ func quorumOf(servers int) int { return servers/2 + 1 }
 
 // majority reports whether the servers in yes, given as bits, are a majority. A server
 // whose clock jumped has no vote.
-func (s *store) majority(yes uint64, j *voters.Comparison) bool {
-	for i := range s.nodes {
-		if yes&(1<<i) != 0 && !s.clocks.Steady(j, i) {
+func (st *store) majority(yes uint64, j *voters.Comparison) bool {
+	for i := range st.nodes {
+		if yes&(1<<i) != 0 && !st.clocks.Steady(j, i) {
 			yes &^= 1 << i
 		}
 	}
-	return s.votes(yes) >= s.quorum
+	return st.votes(yes) >= st.quorum
 }
 
 // votes counts the servers in yes, given as bits. A server under two addresses has one
 // vote.
-func (s *store) votes(yes uint64) (n int) {
-	for i, at := range s.nodes {
+func (st *store) votes(yes uint64) (n int) {
+	for i, at := range st.nodes {
 		if yes&(1<<i) == 0 {
 			continue
 		}
-		alreadyCounted := slices.ContainsFunc(s.nodes[:i], func(other *node) bool {
+		alreadyCounted := slices.ContainsFunc(st.nodes[:i], func(other *node) bool {
 			return yes&(1<<other.i) != 0 && other.Quarantine.Is(at.Quarantine)
 		})
 		if !alreadyCounted {

@@ -22,11 +22,11 @@ import (
 var _ driver.Recorder = (*store)(nil)
 
 // ReadRecord implements [driver.Recorder]. It copies the record to servers that lack it.
-func (s *store) ReadRecord(ctx context.Context, name string) (int64, error) {
-	if err := s.keyspace.CheckName(name); err != nil {
+func (st *store) ReadRecord(ctx context.Context, name string) (int64, error) {
+	if err := st.keyspace.CheckName(name); err != nil {
 		return 0, err
 	}
-	r := s.readReplicas(ctx, name, false)
+	r := st.readReplicas(ctx, name, false)
 	if err := r.check(); err != nil {
 		return 0, err
 	}
@@ -35,21 +35,21 @@ func (s *store) ReadRecord(ctx context.Context, name string) (int64, error) {
 }
 
 // RaiseRecord implements [driver.Recorder].
-func (s *store) RaiseRecord(ctx context.Context, name string, millis int64) error {
-	if err := s.keyspace.CheckName(name); err != nil {
+func (st *store) RaiseRecord(ctx context.Context, name string, millis int64) error {
+	if err := st.keyspace.CheckName(name); err != nil {
 		return err
 	}
-	r := s.readReplicas(ctx, name, false)
+	r := st.readReplicas(ctx, name, false)
 	// The job has run, so write even if a removal may have been missed.
 	return cmp.Or(r.check(), r.write(ctx, redisconn.Record{Generation: r.latest.Generation, Scheduled: max(r.latest.Scheduled, millis)}))
 }
 
 // RemoveRecord implements [driver.Recorder].
-func (s *store) RemoveRecord(ctx context.Context, name string) error {
-	if err := s.keyspace.CheckName(name); err != nil {
+func (st *store) RemoveRecord(ctx context.Context, name string) error {
+	if err := st.keyspace.CheckName(name); err != nil {
 		return err
 	}
-	r := s.readReplicas(ctx, name, true)
+	r := st.readReplicas(ctx, name, true)
 	if err := r.check(); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *store) RemoveRecord(ctx context.Context, name string) error {
 
 // recordReplicas is what the servers have of one record.
 type recordReplicas struct {
-	s        *store
+	st       *store
 	keys     redisconn.Keys
 	replicas []recordReplica // by server
 	latest   redisconn.Record
@@ -77,17 +77,18 @@ type recordReplica struct {
 
 // readReplicas reads a record from all servers. One that has other data in its place counts only
 // for a removal.
-func (s *store) readReplicas(ctx context.Context, name string, removal bool) *recordReplicas {
-	r := &recordReplicas{s: s, keys: s.keyspace.Keys(name)}
-	replicas, errs := s.gather(ctx, func(ctx context.Context, n *node) (c recordReplica, err error) {
-		read, mark := r.keys.ReadRecord(), redisconn.Command("get", n.mark)
+func (st *store) readReplicas(ctx context.Context, name string, removal bool) *recordReplicas {
+	r := &recordReplicas{st: st, keys: st.keyspace.Keys(name)}
+	replicas, errs := st.gather(ctx, func(ctx context.Context, n *node) (c recordReplica, err error) {
+		read := r.keys.ReadRecord()
+		mark := redisconn.Command("get", n.mark)
 		redisconn.Send(ctx, n.Client, &read, &mark)
 		c.Record, err = redisconn.ParseRecord(&read)
 		if c.malformed = removal && errors.Is(err, redisconn.ErrMalformedRecord); c.malformed {
 			err = nil
 		}
 		var known string
-		if known, c.doubt = n.Quarantine.Vote(); c.doubt == nil && s.o.Quarantine == On && mark.Val() != known {
+		if known, c.doubt = n.Quarantine.Vote(); c.doubt == nil && st.o.Quarantine == On && mark.Val() != known {
 			c.doubt = fmt.Errorf("%w: server was restarted or flushed", driver.ErrUnavailable)
 		}
 		return c, err
@@ -107,7 +108,7 @@ func (r *recordReplicas) check() error {
 	var voters uint64
 	var failed, doubts []error
 	for i, c := range r.replicas {
-		switch n := r.s.nodes[i]; {
+		switch n := r.st.nodes[i]; {
 		case c.err != nil:
 			failed = append(failed, n.Classify(c.err))
 		case c.doubt != nil:
@@ -116,19 +117,19 @@ func (r *recordReplicas) check() error {
 			voters |= 1 << i
 		}
 	}
-	if failed == nil || r.s.votes(voters) >= r.s.quorum {
+	if failed == nil || r.st.votes(voters) >= r.st.quorum {
 		return nil
 	}
-	if len(failed) <= len(r.replicas)-r.s.quorum { // else the end of a quarantine would not help
+	if len(failed) <= len(r.replicas)-r.st.quorum { // else the end of a quarantine would not help
 		failed = append(failed, doubts...)
 	}
-	return r.s.quorumError(fmt.Sprintf("%d of %d servers can vouch for the record, %d are needed", bits.OnesCount64(voters), len(r.replicas), r.s.quorum), failed)
+	return r.st.quorumError(fmt.Sprintf("%d of %d servers can vouch for the record, %d are needed", bits.OnesCount64(voters), len(r.replicas), r.st.quorum), failed)
 }
 
 // write raises the record on the servers that have answered, and returns nil if a majority has it.
 func (r *recordReplicas) write(ctx context.Context, record redisconn.Record) error {
-	s := r.s
-	errs := s.askAll(ctx, func(ctx context.Context, n *node) error {
+	st := r.st
+	errs := st.askAll(ctx, func(ctx context.Context, n *node) error {
 		if c := r.replicas[n.i]; c.err != nil || c.Record == record {
 			return c.err
 		}
@@ -143,11 +144,11 @@ func (r *recordReplicas) write(ctx context.Context, record redisconn.Record) err
 		if err == nil {
 			stored |= 1 << i
 		} else {
-			failed = append(failed, s.nodes[i].Classify(err))
+			failed = append(failed, st.nodes[i].Classify(err))
 		}
 	}
-	if s.votes(stored) >= s.quorum {
+	if st.votes(stored) >= st.quorum {
 		return nil
 	}
-	return s.quorumError(fmt.Sprintf("%d of %d servers stored the record, %d are needed", s.votes(stored), len(s.nodes), s.quorum), failed)
+	return st.quorumError(fmt.Sprintf("%d of %d servers stored the record, %d are needed", st.votes(stored), len(st.nodes), st.quorum), failed)
 }

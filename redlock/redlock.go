@@ -152,11 +152,11 @@ func New(ctx context.Context, clients []*goredis.Client, o Options, opts ...lock
 
 // NewBackend is like [New], but returns the store, for [lock.New].
 func NewBackend(ctx context.Context, clients []*goredis.Client, o Options) (driver.Store, error) {
-	s, err := newStore(ctx, clients, o)
+	st, err := newStore(ctx, clients, o)
 	if err != nil {
 		return nil, fmt.Errorf("redlock: %w", connhint.ForClient(err))
 	}
-	return s, nil
+	return st, nil
 }
 
 func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store, error) {
@@ -185,24 +185,24 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	for _, c := range clients {
 		urltls.LoadSystemCAs(ctx, c.Options().TLSConfig)
 	}
-	s := &store{o: o, quorum: quorumOf(len(clients)), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
-	s.keyspace = keyspace
-	s.counter = lockKeys{lock: keyspace.Internal() + counterKey}
-	s.life, s.stop = context.WithCancel(context.Background())
-	s.workers = workerpool.New(s.life, func(job func()) { job() })
-	s.sweepDeadline = &sharedDeadline{life: s.life, after: max(minorityWait, o.NodeTimeout/4)}
-	s.servers = voters.NewGroup(clients, voters.Config{
+	st := &store{o: o, quorum: quorumOf(len(clients)), minorityWait: minorityWait, readOnly: contract.IsReadOnly(ctx)}
+	st.keyspace = keyspace
+	st.counter = lockKeys{lock: keyspace.Internal() + counterKey}
+	st.life, st.stop = context.WithCancel(context.Background())
+	st.workers = workerpool.New(st.life, func(job func()) { job() })
+	st.sweepDeadline = &sharedDeadline{life: st.life, after: max(minorityWait, o.NodeTimeout/4)}
+	st.servers = voters.NewGroup(clients, voters.Config{
 		MarkKey: keyspace.Internal() + markKey, MaxTTL: o.MaxTTL, Timeout: o.NodeTimeout,
-		Quarantine: o.Quarantine == On, AllowEviction: o.AllowEviction, ReadOnly: s.readOnly,
+		Quarantine: o.Quarantine == On, AllowEviction: o.AllowEviction, ReadOnly: st.readOnly,
 	})
-	s.clocks = s.servers.Clocks
+	st.clocks = st.servers.Clocks
 	for i := range clients {
-		s.nodes = append(s.nodes, s.newNode(i))
-		s.all = append(s.all, i)
+		st.nodes = append(st.nodes, st.newNode(i))
+		st.all = append(st.all, i)
 	}
 	log := contract.ChooseLogger(ctx, o.Logger)
-	if err := s.connect(ctx, log); err != nil {
-		s.Close() //nolint:errcheck // the reason is err
+	if err := st.connect(ctx, log); err != nil {
+		st.Close() //nolint:errcheck // the reason is err
 		return nil, err
 	}
 	if warning := redisconn.HookWarning(clients[0]); warning != "" {
@@ -211,8 +211,8 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	if len(clients)%2 == 0 {
 		log.Warn("lock: Redlock has an even number of servers; one fewer would tolerate as many failures", "servers", len(clients))
 	}
-	if !s.readOnly {
-		go s.servers.Watch(s.life)
+	if !st.readOnly {
+		go st.servers.Watch(st.life)
 	}
-	return s, nil
+	return st, nil
 }

@@ -39,14 +39,14 @@ end
 
 // release hands the claims to the sweepers. It returns when each claim is freed on a majority (see
 // finishRelease), or ctx is done.
-func (s *store) release(ctx context.Context, claims []*driver.Claim) {
+func (st *store) release(ctx context.Context, claims []*driver.Claim) {
 	states := make([]*claimState, len(claims))
 	for k, c := range claims {
-		states[k] = s.stateOf(c)
+		states[k] = st.stateOf(c)
 		states[k].values.Attach(ctx)
 		states[k].end()
 	}
-	for _, n := range s.nodes {
+	for _, n := range st.nodes {
 		n.sweeper.add(states...)
 	}
 	for k, c := range claims {
@@ -64,55 +64,55 @@ func (s *store) release(ctx context.Context, claims []*driver.Claim) {
 
 // yield gives up the locks that the requests so far have won, or will win when their
 // answers come. The places in the queues stay. A claim that was granted never yields.
-func (h *claimState) yield() {
-	h.mu.Lock()
+func (cs *claimState) yield() {
+	cs.mu.Lock()
 	var toSweep []int
-	if !h.wasHeld {
-		for i := range h.nodes {
-			s := &h.nodes[i]
+	if !cs.wasHeld {
+		for i := range cs.nodes {
+			s := &cs.nodes[i]
 			mayHold := s.number != 0 || s.lateUntil != 0
 			if mayHold {
 				s.number = 0
 				toSweep = append(toSweep, i)
 			}
 			if mayHold || s.inFlight > 0 {
-				s.yielded = h.number
+				s.yielded = cs.number
 			}
 		}
 	}
-	h.mu.Unlock()
+	cs.mu.Unlock()
 	for _, i := range toSweep {
-		h.s.nodes[i].sweeper.add(h)
+		cs.st.nodes[i].sweeper.add(cs)
 	}
 }
 
 // end notes that nothing of the claim may stay at the servers.
-func (h *claimState) end() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.over {
-		h.over = true
-		h.gone = make(chan struct{})
-		h.unlisten()
-		h.finishRelease()
+func (cs *claimState) end() {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if !cs.over {
+		cs.over = true
+		cs.gone = make(chan struct{})
+		cs.unlisten()
+		cs.finishRelease()
 	}
 }
 
 // isReleased reports whether another claim can take the lock, because a majority stores nothing for
 // this claim. If the lock was granted, a majority must have confirmed the release, or else every
-// server that stored something. h.mu is held.
-func (h *claimState) isReleased() bool {
-	remaining := h.remaining()
-	if !h.wasHeld || remaining == 0 {
-		return len(h.nodes)-remaining >= h.s.quorum
+// server that stored something. cs.mu is held.
+func (cs *claimState) isReleased() bool {
+	remaining := cs.remaining()
+	if !cs.wasHeld || remaining == 0 {
+		return len(cs.nodes)-remaining >= cs.st.quorum
 	}
 	confirmed := 0
-	for i := range h.nodes {
-		if s := &h.nodes[i]; s.presence == cleared && s.inFlight == 0 {
+	for i := range cs.nodes {
+		if s := &cs.nodes[i]; s.presence == cleared && s.inFlight == 0 {
 			confirmed++
 		}
 	}
-	return confirmed >= h.s.quorum
+	return confirmed >= cs.st.quorum
 }
 
 // lossCheckTimeout is how long the answer to Free waits for a server that may tell whether the lock
@@ -128,70 +128,70 @@ const (
 	lossCheckTimedOut
 )
 
-// finishRelease closes h.gone if the claim is over and another claim can take the lock. If it is not
-// yet known whether a majority held the lock until its release, h.gone stays open for up to
-// lossCheckTimeout. h.mu is held.
-func (h *claimState) finishRelease() {
-	if !h.over || !h.isReleased() {
+// finishRelease closes cs.gone if the claim is over and another claim can take the lock. If it is not
+// yet known whether a majority held the lock until its release, cs.gone stays open for up to
+// lossCheckTimeout. cs.mu is held.
+func (cs *claimState) finishRelease() {
+	if !cs.over || !cs.isReleased() {
 		return
 	}
-	lossUnknown := h.wasHeld && h.freed < h.s.quorum && h.freed+h.remaining() >= h.s.quorum
-	if lossUnknown && h.lossCheck != lossCheckTimedOut {
-		if h.lossCheck == lossCheckNotStarted {
-			h.lossCheck = lossCheckWaiting
+	lossUnknown := cs.wasHeld && cs.freed < cs.st.quorum && cs.freed+cs.remaining() >= cs.st.quorum
+	if lossUnknown && cs.lossCheck != lossCheckTimedOut {
+		if cs.lossCheck == lossCheckNotStarted {
+			cs.lossCheck = lossCheckWaiting
 			time.AfterFunc(lossCheckTimeout, func() {
-				h.mu.Lock()
-				defer h.mu.Unlock()
-				h.lossCheck = lossCheckTimedOut
-				h.finishRelease()
+				cs.mu.Lock()
+				defer cs.mu.Unlock()
+				cs.lossCheck = lossCheckTimedOut
+				cs.finishRelease()
 			})
 		}
 		return
 	}
 	select {
-	case <-h.gone:
+	case <-cs.gone:
 	default:
-		close(h.gone)
+		close(cs.gone)
 	}
 }
 
 // needsRelease reports whether server i still has to free something of the claim.
-func (h *claimState) needsRelease(i int) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return !h.over || h.nodes[i].presence == maybePresent || h.nodes[i].lateUntil != 0
+func (cs *claimState) needsRelease(i int) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return !cs.over || cs.nodes[i].presence == maybePresent || cs.nodes[i].lateUntil != 0
 }
 
 // hasUnanswered reports whether server i may still carry out a request that had no answer. Only
 // its clock can rule that out.
-func (h *claimState) hasUnanswered(i int) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.nodes[i].lateUntil != 0
+func (cs *claimState) hasUnanswered(i int) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return cs.nodes[i].lateUntil != 0
 }
 
 // pendingRelease begins a release request to server i. It returns opFree if the claim is over and
 // otherwise opYield, with the number of the last request to undo.
-func (h *claimState) pendingRelease(i int) (op any, number int64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.nodes[i].takeSinceRelease = false
-	if h.over {
-		return opFree, h.number
+func (cs *claimState) pendingRelease(i int) (op any, number int64) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.nodes[i].takeSinceRelease = false
+	if cs.over {
+		return opFree, cs.number
 	}
-	return opYield, h.nodes[i].yielded
+	return opYield, cs.nodes[i].yielded
 }
 
 // recordRelease records the answer of server i to the request from pendingRelease, or nil for no
 // answer, and reports whether nothing is left to free. A release must be repeated until the server
 // answers it after the deadline of every unanswered request for the lock, or the claim has expired.
-func (h *claimState) recordRelease(i int, op any, number int64, answer any, clock time.Duration) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	s := &h.nodes[i]
+func (cs *claimState) recordRelease(i int, op any, number int64, answer any, clock time.Duration) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	s := &cs.nodes[i]
 	answeredAfterDeadline := answer != nil && clock.Milliseconds() > s.lateUntil
 	switch {
-	case answeredAfterDeadline, h.expiry.Reached(driver.Now()):
+	case answeredAfterDeadline, cs.expiry.Reached(driver.Now()):
 		s.lateUntil = 0
 	case answer == nil:
 		if op == opFree {
@@ -200,35 +200,35 @@ func (h *claimState) recordRelease(i int, op any, number int64, answer any, cloc
 		return false
 	}
 	if op == opYield {
-		superseded := h.over || number != s.yielded
+		superseded := cs.over || number != s.yielded
 		return s.lateUntil == 0 && !superseded
 	}
 	if answer == replyYes || s.freeUnanswered {
-		h.freed++
+		cs.freed++
 	}
 	s.freeUnanswered = false
 	// The server may have executed a request for the lock after this release, even if that request
 	// returned first. This is ruled out if the release freed what the claim's only request took.
-	mayBeRetaken := s.takeSinceRelease && (answer == replyNo || number > h.first)
+	mayBeRetaken := s.takeSinceRelease && (answer == replyNo || number > cs.first)
 	staysPresent := s.presence == maybePresent && mayBeRetaken
 	if !staysPresent {
 		s.presence = cleared
 	}
-	h.finishRelease()
+	cs.finishRelease()
 	return s.lateUntil == 0 && s.presence == cleared
 }
 
 // freeAnswer returns the answer to Free: Gone if isReleased, and otherwise Unknown. Gone comes with
 // ErrTaken if the lock was granted, but no majority can have held it until its release.
-func (h *claimState) freeAnswer() driver.Answer {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	remaining := h.remaining()
+func (cs *claimState) freeAnswer() driver.Answer {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	remaining := cs.remaining()
 	switch {
-	case !h.isReleased():
+	case !cs.isReleased():
 		return driver.Answer{Err: fmt.Errorf("%w: %d of %d servers have not confirmed the release",
-			driver.ErrUnavailable, remaining, len(h.nodes))}
-	case h.wasHeld && h.freed+remaining < h.s.quorum:
+			driver.ErrUnavailable, remaining, len(cs.nodes))}
+	case cs.wasHeld && cs.freed+remaining < cs.st.quorum:
 		return driver.Answer{State: driver.Gone, Err: driver.ErrTaken}
 	}
 	return driver.Answer{State: driver.Gone}

@@ -23,7 +23,8 @@ func (d *sharedDeadline) next() context.Context {
 	if now := time.Now(); d.ctx == nil || now.Sub(d.since) > d.after/4 {
 		ctx, cancel := context.WithTimeout(d.life, d.after+d.after/4)
 		context.AfterFunc(ctx, cancel)
-		d.ctx, d.since = ctx, now
+		d.ctx = ctx
+		d.since = now
 	}
 	return d.ctx
 }

@@ -61,23 +61,23 @@ func (w *sweeper) add(states ...*claimState) {
 	if len(w.pending) > 0 && (w.running == 0 || w.canOverlap()) {
 		w.running++
 		w.done.Add(1)
-		w.node.s.workers.Go(w.work)
+		w.node.st.workers.Go(w.work)
 	}
 }
 
 // canOverlap reports whether a further request may begin. Releases get half of the store's
 // calls. w.mu is held.
 func (w *sweeper) canOverlap() bool {
-	return !w.closed && !w.failing && w.rtt.Min() >= distantRTT && w.running < w.node.s.MaxCalls("")/2
+	return !w.closed && !w.failing && w.rtt.Min() >= distantRTT && w.running < w.node.st.MaxCalls("")/2
 }
 
 // put adds the claims that the server still has to free, unless they are in the list. w.mu
 // is held.
 func (w *sweeper) put(states []*claimState) {
-	for _, h := range states {
-		if s := &h.nodes[w.node.i]; !s.sweepQueued && h.needsRelease(w.node.i) {
+	for _, cs := range states {
+		if s := &cs.nodes[w.node.i]; !s.sweepQueued && cs.needsRelease(w.node.i) {
 			s.sweepQueued = true
-			w.pending = append(w.pending, h)
+			w.pending = append(w.pending, cs)
 		}
 	}
 }
@@ -97,14 +97,14 @@ func (w *sweeper) next(room []*claimState) (batch []*claimState, closed bool) {
 		w.dropExpired()
 	}
 	batch = room
-	w.pending = slices.DeleteFunc(w.pending, func(h *claimState) bool {
-		s := &h.nodes[w.node.i]
+	w.pending = slices.DeleteFunc(w.pending, func(cs *claimState) bool {
+		s := &cs.nodes[w.node.i]
 		if s.releasing || len(batch) == maxBatch {
 			return false
 		}
 		s.sweepQueued = false // it may be added again from now on
 		s.releasing = true
-		batch = append(batch, h)
+		batch = append(batch, cs)
 		return true
 	})
 	if len(batch) == 0 {
@@ -118,8 +118,8 @@ func (w *sweeper) next(room []*claimState) (batch []*claimState, closed bool) {
 func (w *sweeper) complete(batch, again []*claimState) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, h := range batch {
-		h.nodes[w.node.i].releasing = false
+	for _, cs := range batch {
+		cs.nodes[w.node.i].releasing = false
 	}
 	w.put(again)
 	if w.failing = len(again) > 0; w.failing && w.running > 1 {
@@ -131,14 +131,15 @@ func (w *sweeper) complete(batch, again []*claimState) bool {
 
 // dropExpired removes the claims whose time to live has passed: they need no request. w.mu is held.
 func (w *sweeper) dropExpired() {
-	now, i := driver.Now(), w.node.i
-	w.pending = slices.DeleteFunc(w.pending, func(h *claimState) bool {
-		if h.nodes[i].releasing || !h.isExpired(now) {
+	now := driver.Now()
+	i := w.node.i
+	w.pending = slices.DeleteFunc(w.pending, func(cs *claimState) bool {
+		if cs.nodes[i].releasing || !cs.isExpired(now) {
 			return false
 		}
-		op, number := h.pendingRelease(i)
-		h.recordRelease(i, op, number, nil, 0)
-		h.nodes[i].sweepQueued = false
+		op, number := cs.pendingRelease(i)
+		cs.recordRelease(i, op, number, nil, 0)
+		cs.nodes[i].sweepQueued = false
 		return true
 	})
 }
@@ -147,8 +148,8 @@ func (w *sweeper) dropExpired() {
 // request. Then it starts again with little: the pool may have several broken
 // connections, and each costs a request.
 func (w *sweeper) run() {
-	sweepDeadline := w.node.s.sweepDeadline
-	maxTimeout := max(time.Second, w.node.s.o.NodeTimeout)
+	sweepDeadline := w.node.st.sweepDeadline
+	maxTimeout := max(time.Second, w.node.st.o.NodeTimeout)
 	timeouts := backoff.Exponential{Min: sweepDeadline.after, Max: maxTimeout}
 	var room [4]*claimState
 	for {
@@ -157,7 +158,8 @@ func (w *sweeper) run() {
 		if len(batch) == 0 {
 			return
 		}
-		ctx, cancel := sweepDeadline.next(), func() {}
+		ctx := sweepDeadline.next()
+		cancel := func() {}
 		if timeout > sweepDeadline.after {
 			ctx, cancel = context.WithTimeout(sweepDeadline.life, timeout)
 		}
@@ -199,7 +201,7 @@ func (w *sweeper) close() {
 	}()
 	select {
 	case <-done:
-	case <-w.node.s.life.Done(): // a user's hook may never return
+	case <-w.node.st.life.Done(): // a user's hook may never return
 	}
 }
 
@@ -208,21 +210,24 @@ func (w *sweeper) close() {
 func (n *node) release(ctx context.Context, states []*claimState) (again []*claimState) {
 	var room [4]operation
 	var askedRoom [4]*claimState
-	operations, numbers, asked := room[:0], make([]int64, len(states)), askedRoom[:0]
-	for _, h := range states {
-		if !h.needsRelease(n.i) {
+	operations := room[:0]
+	numbers := make([]int64, len(states))
+	asked := askedRoom[:0]
+	for _, cs := range states {
+		if !cs.needsRelease(n.i) {
 			continue
 		}
-		op, number := h.pendingRelease(n.i)
+		op, number := cs.pendingRelease(n.i)
 		at := &numbers[len(asked)]
 		*at = number
-		operations, asked = append(operations, operation{op, &h.keys, &h.id, at}), append(asked, h)
+		operations = append(operations, operation{op, &cs.keys, &cs.id, at})
+		asked = append(asked, cs)
 	}
 	if len(asked) == 0 {
 		return nil
 	}
 	t := noGrants
-	if slices.ContainsFunc(asked, func(h *claimState) bool { return h.hasUnanswered(n.i) }) {
+	if slices.ContainsFunc(asked, func(cs *claimState) bool { return cs.hasUnanswered(n.i) }) {
 		t = pastDeadline
 	}
 	began := time.Now()
@@ -230,13 +235,13 @@ func (n *node) release(ctx context.Context, states []*claimState) (again []*clai
 	if err == nil {
 		n.sweeper.rtt.Observe(time.Since(began))
 	}
-	for k, h := range asked {
+	for k, cs := range asked {
 		answer := any(nil)
 		if err == nil {
 			answer = answers[k]
 		}
-		if !h.recordRelease(n.i, operations[k].op, numbers[k], answer, clock) {
-			again = append(again, h)
+		if !cs.recordRelease(n.i, operations[k].op, numbers[k], answer, clock) {
+			again = append(again, cs)
 		}
 	}
 	return again

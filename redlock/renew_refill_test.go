@@ -74,7 +74,7 @@ func TestRefill_RenewalIsUnconfirmed_RespectsQuarantine(t *testing.T) {
 	ss := start(t, 1, testserver.RedisOptions{})
 	s := openStore(t, urlOf(ss.addrs(), "")).(*store)
 	c := &expect.NewClaim(s, "n").Claim
-	r := &renewal{s: s, asked: []renewed{{h: s.stateOf(c), ms: 60_000}}}
+	r := &renewal{st: s, asked: []renewed{{cs: s.stateOf(c), ms: 60_000}}}
 	r.close([]*driver.Claim{c})
 	r.refill()
 	within(t, 20*time.Second, "the copy is answered", func() bool { return s.taking.Load() == 0 })

@@ -49,42 +49,42 @@ var (
 )
 
 // Traits implements [driver.Store].
-func (s *store) Traits() driver.Traits {
+func (st *store) Traits() driver.Traits {
 	fencing := driver.FencingNone
-	if s.o.Counter {
+	if st.o.Counter {
 		fencing = driver.FencingVolatile
 	}
 	var survives driver.Faults
-	if len(s.nodes) > s.quorum {
+	if len(st.nodes) > st.quorum {
 		survives = driver.FaultServer | driver.FaultPartition
 	}
 	return driver.Traits{Guarantees: driver.Guarantees{
 		Backend: "redlock", Fencing: fencing, Ends: driver.EndsClock,
-		MinTTL: minTTL, MaxTTL: s.o.MaxTTL, Extend: true, Shared: true, Slots: true, NumberedSlots: true, Records: true, Detach: true,
+		MinTTL: minTTL, MaxTTL: st.o.MaxTTL, Extend: true, Shared: true, Slots: true, NumberedSlots: true, Records: true, Detach: true,
 		Survives: survives,
 	}, Slack: 2 * time.Millisecond, Batch: maxBatch, Calls: 4, Prompt: true, SameName: true}
 }
 
 // MaxCalls lets calls to distant servers overlap, each on connections of its own. Two of a pool are
 // left for renewals and for a request that still hangs.
-func (s *store) MaxCalls(string) int {
+func (st *store) MaxCalls(string) int {
 	calls := 16
-	for _, n := range s.nodes {
+	for _, n := range st.nodes {
 		calls = min(calls, n.Client.PoolSize()-2)
 	}
 	return calls
 }
 
 // Do implements [driver.Store].
-func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
-	if s.slots.Do(ctx, s, claims) {
+func (st *store) Do(ctx context.Context, claims []*driver.Claim) {
+	if st.slots.Do(ctx, st, claims) {
 		return
 	}
 	var takes, frees, renews []*driver.Claim
 	for _, c := range claims {
 		switch {
 		case c.Op == driver.Take:
-			if err := s.keyspace.CheckName(c.Name); err != nil {
+			if err := st.keyspace.CheckName(c.Name); err != nil {
 				c.Answer = driver.Answer{State: driver.Gone, Err: err}
 				continue
 			}
@@ -103,15 +103,15 @@ func (s *store) Do(ctx context.Context, claims []*driver.Claim) {
 			others.Go(func() { op(ctx, part) })
 		}
 	}
-	do(s.acquire, takes)
-	do(s.release, frees)
-	do(s.renew, renews)
+	do(st.acquire, takes)
+	do(st.release, frees)
+	do(st.renew, renews)
 	others.Wait()
 }
 
 // Checkup implements [checkup.Patient].
-func (s *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
-	return s.servers.Checkup(ctx)
+func (st *store) Checkup(ctx context.Context) ([]checkup.Finding, error) {
+	return st.servers.Checkup(ctx)
 }
 
 // closeTimeout is how long Close waits for servers that hang.
@@ -119,20 +119,20 @@ const closeTimeout = 500 * time.Millisecond
 
 // Close implements [driver.Store]. It completes the pending releases on the servers that answer.
 // On the other servers, the locks expire.
-func (s *store) Close() error {
-	defer time.AfterFunc(closeTimeout, s.stop).Stop()
-	for s.taking.Load() > 0 && s.life.Err() == nil { // a slower server may yet grant what was released
+func (st *store) Close() error {
+	defer time.AfterFunc(closeTimeout, st.stop).Stop()
+	for st.taking.Load() > 0 && st.life.Err() == nil { // a slower server may yet grant what was released
 		time.Sleep(time.Millisecond)
 	}
-	errs := make([]error, len(s.nodes)+1)
+	errs := make([]error, len(st.nodes)+1)
 	var all sync.WaitGroup
-	for i, n := range s.nodes {
+	for i, n := range st.nodes {
 		all.Go(func() { errs[i] = n.close() })
 	}
 	all.Wait()
-	s.stop()
-	if s.owned != nil {
-		errs[len(s.nodes)] = s.owned()
+	st.stop()
+	if st.owned != nil {
+		errs[len(st.nodes)] = st.owned()
 	}
 	return errors.Join(errs...)
 }

@@ -12,7 +12,7 @@ import (
 
 // askAll is step 1 with the answers of all servers.
 func askAll(t *testing.T, r *round) {
-	for i := range r.s.nodes {
+	for i := range r.st.nodes {
 		askOne(t.Context(), r, i)
 	}
 }
@@ -37,7 +37,7 @@ func TestProposal_ServerAcceptsOrRefuses(t *testing.T) {
 		want := r.proposal + lead
 		must(t, server.Set(t.Context(), "interlock:token", want, 0).Err())
 		if held {
-			must(t, server.Set(t.Context(), r.votes[0].h.keys.lock, "OTHER 1-1 other", time.Minute).Err())
+			must(t, server.Set(t.Context(), r.votes[0].cs.keys.lock, "OTHER 1-1 other", time.Minute).Err())
 		}
 		askAll(t, r)
 		if r.accepted != 0 {

@@ -70,10 +70,10 @@ func open(ctx context.Context, u *driver.URL) (driver.Store, error) {
 		options.PoolSize = cmp.Or(options.PoolSize, defaultPoolSize)
 		clients = append(clients, goredis.NewClient(options.Simple()))
 	}
-	s, err := newStore(ctx, clients, o)
+	st, err := newStore(ctx, clients, o)
 	if err != nil {
 		return nil, errors.Join(err, closeAll())
 	}
-	s.owned = closeAll
-	return s, nil
+	st.owned = closeAll
+	return st, nil
 }

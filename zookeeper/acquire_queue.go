@@ -80,17 +80,17 @@ func (f predecessors) first() (first string) {
 
 // readQueue reads the queue, and reports whether it contains the claim's own node. If so, the
 // server knows all the nodes before it.
-func (p *claimState) readQueue(ctx context.Context) (found bool, err error) {
-	names, err := p.listQueue(ctx)
+func (cs *claimState) readQueue(ctx context.Context) (found bool, err error) {
+	names, err := cs.listQueue(ctx)
 	if err != nil {
-		return false, zkclient.Classify(err, p.parent)
+		return false, zkclient.Classify(err, cs.parent)
 	}
-	return p.updatePredecessors(ctx, names)
+	return cs.updatePredecessors(ctx, names)
 }
 
 // listQueue returns the names in the queue. A missing queue has none.
-func (p *claimState) listQueue(ctx context.Context) ([]string, error) {
-	names, err := p.s.Children(ctx, p.parent)
+func (cs *claimState) listQueue(ctx context.Context) ([]string, error) {
+	names, err := cs.s.Children(ctx, cs.parent)
 	if errors.Is(err, zk.ErrNoNode) {
 		return nil, nil
 	}
@@ -99,32 +99,32 @@ func (p *claimState) listQueue(ctx context.Context) ([]string, error) {
 
 // updatePredecessors is readQueue for names that were just listed. The first listing that contains
 // the claim's node determines the predecessors. Later listings only remove deleted nodes.
-func (p *claimState) updatePredecessors(ctx context.Context, names []string) (found bool, err error) {
-	own := baseName(p.node)
+func (cs *claimState) updatePredecessors(ctx context.Context, names []string) (found bool, err error) {
+	own := baseName(cs.node)
 	if !slices.Contains(names, own) {
 		return false, nil
 	}
-	if p.predecessors != nil {
+	if cs.predecessors != nil {
 		listed := make(map[string]bool, len(names))
 		for _, name := range names {
 			listed[name] = true
 		}
-		maps.DeleteFunc(p.predecessors, func(name string, _ int64) bool { return !listed[name] })
+		maps.DeleteFunc(cs.predecessors, func(name string, _ int64) bool { return !listed[name] })
 		return true, nil
 	}
 	before, unsure := splitBySequence(names, own)
-	stats, err := p.s.StatAll(ctx, childPaths(p.parent, unsure))
+	stats, err := cs.s.StatAll(ctx, childPaths(cs.parent, unsure))
 	if err != nil {
-		return false, zkclient.Classify(err, p.parent)
+		return false, zkclient.Classify(err, cs.parent)
 	}
-	p.predecessors = make(predecessors)
+	cs.predecessors = make(predecessors)
 	for _, name := range before {
 		n, _ := sequence(name)
-		p.predecessors[name] = int64(n)
+		cs.predecessors[name] = int64(n)
 	}
 	for i, name := range unsure {
-		if p.behind(stats[i]) {
-			p.predecessors[name] = stats[i].Czxid
+		if cs.behind(stats[i]) {
+			cs.predecessors[name] = stats[i].Czxid
 		}
 	}
 	return true, nil
@@ -132,28 +132,28 @@ func (p *claimState) updatePredecessors(ctx context.Context, names []string) (fo
 
 // behind reports whether other is a predecessor of the claim's node: an older, ephemeral node. A
 // node that is not ephemeral belongs to another program, and blocks no claim.
-func (p *claimState) behind(other zkclient.Stat) bool {
+func (cs *claimState) behind(other zkclient.Stat) bool {
 	exists := other.Czxid != 0
-	return exists && other.Czxid < p.zxid && other.Ephemeral()
+	return exists && other.Czxid < cs.zxid && other.Ephemeral()
 }
 
 // isHeld reports whether other claims keep this claim out, and sets the answer to Held if so.
 // The error is ErrNoNode if the queue does not exist.
-func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, err error) {
-	all, err := p.blockers(ctx)
+func (cs *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, err error) {
+	all, err := cs.blockers(ctx)
 	if len(all) == 0 {
 		return false, err
 	}
 	// A lagging server may list a released lock. The sync makes it catch up before the next read.
-	caughtUp, err := p.s.BeginSync(ctx, p.parent)
+	caughtUp, err := cs.s.BeginSync(ctx, cs.parent)
 	if err != nil {
 		return false, err
 	}
-	if p.others > 0 { // one live node is not enough to refuse a shared lock or slot
-		all, err = p.blockers(ctx)
+	if cs.others > 0 { // one live node is not enough to refuse a shared lock or slot
+		all, err = cs.blockers(ctx)
 	}
 	if err == nil {
-		held, err = p.holder(ctx, c, all)
+		held, err = cs.holder(ctx, c, all)
 	}
 	if _, err := caughtUp.Await(ctx); err != nil {
 		return false, err
@@ -162,8 +162,8 @@ func (p *claimState) isHeld(ctx context.Context, c *driver.Claim) (held bool, er
 }
 
 // blockers returns the nodes in the queue, or none if the claim would fit beside them.
-func (p *claimState) blockers(ctx context.Context) (predecessors, error) {
-	names, err := p.s.Children(ctx, p.parent)
+func (cs *claimState) blockers(ctx context.Context) (predecessors, error) {
+	names, err := cs.s.Children(ctx, cs.parent)
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func (p *claimState) blockers(ctx context.Context) (predecessors, error) {
 			all[name] = int64(n)
 		}
 	}
-	if fits, _ := all.fits(p.others); fits {
+	if fits, _ := all.fits(cs.others); fits {
 		clear(all)
 	}
 	return all, nil
@@ -181,10 +181,10 @@ func (p *claimState) blockers(ctx context.Context) (predecessors, error) {
 
 // holder looks for the first live node in all. If there is one it sets the answer to
 // Held, with that node's owner, and returns true.
-func (p *claimState) holder(ctx context.Context, c *driver.Claim, all predecessors) (bool, error) {
+func (cs *claimState) holder(ctx context.Context, c *driver.Claim, all predecessors) (bool, error) {
 	for len(all) > 0 {
 		first := all.first()
-		node, err := p.s.Get(ctx, p.parent+"/"+first)
+		node, err := cs.s.Get(ctx, cs.parent+"/"+first)
 		switch {
 		case err != nil && !errors.Is(err, zk.ErrNoNode):
 			return false, err

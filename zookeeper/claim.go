@@ -51,26 +51,26 @@ func (st *store) enter(ctx context.Context, c *driver.Claim) (*claimState, error
 		st.unreserve(pool, size)
 		return old, err
 	}
-	p := &claimState{s: s, id: c.ID, others: c.Others, parent: parent, size: size, lost: c.Lost}
+	cs := &claimState{s: s, id: c.ID, others: c.Others, parent: parent, size: size, lost: c.Lost}
 	if old != nil {
 		old.leave()
-		p.inDoubt = true // the servers may still have its node from the earlier session
+		cs.inDoubt = true // the servers may still have its node from the earlier session
 	}
-	c.Data = p
-	return p, nil
+	c.Data = cs
+	return cs, nil
 }
 
 // leave removes the claim from its session, once nothing of it is at the servers, or only the session's
 // end can remove it.
-func (p *claimState) leave() {
-	p.left.Do(func() {
-		if p.retirement != nil {
-			p.retirement.Stop()
+func (cs *claimState) leave() {
+	cs.left.Do(func() {
+		if cs.retirement != nil {
+			cs.retirement.Stop()
 		}
-		p.setWatcher(nil)
-		p.s.removeLock(p)
-		p.s.pruneLater(p.parent, p.madeParent)
-		p.s.pool.Leave(p.s)
-		p.s.st.unreserve(p.s.pool, p.size)
+		cs.setWatcher(nil)
+		cs.s.removeLock(cs)
+		cs.s.pruneLater(cs.parent, cs.madeParent)
+		cs.s.pool.Leave(cs.s)
+		cs.s.st.unreserve(cs.s.pool, cs.size)
 	})
 }

@@ -27,41 +27,41 @@ const (
 func isReleased(data string) bool { return strings.HasPrefix(data, releaseMark) }
 
 // keep answers a Free with Keep: it marks the node as released, and renews the session.
-func (p *claimState) keep(ctx context.Context, c *driver.Claim) {
-	p.s.keepUntil(p, driver.Now().Add(c.Keep))
-	if err := p.markReleased(ctx, max(c.Keep, c.MinHoldLeft)); err != nil && !p.s.Expired() {
-		c.Err = zkclient.Classify(err, p.node)
+func (cs *claimState) keep(ctx context.Context, c *driver.Claim) {
+	cs.s.keepUntil(cs, driver.Now().Add(c.Keep))
+	if err := cs.markReleased(ctx, max(c.Keep, c.MinHoldLeft)); err != nil && !cs.s.Expired() {
+		c.Err = zkclient.Classify(err, cs.node)
 		return
 	}
-	if p.s.confirm(ctx, []*driver.Claim{c}); c.State == driver.Gone { // perhaps only for its holder, after Break
-		c.State, c.Err = p.free(ctx)
+	if cs.s.confirm(ctx, []*driver.Claim{c}); c.State == driver.Gone { // perhaps only for its holder, after Break
+		c.State, c.Err = cs.free(ctx)
 		return
 	}
-	c.Left = max(p.s.ttl-clock.Drift(p.s.ttl)-p.s.age(), time.Millisecond)
+	c.Left = max(cs.s.ttl-clock.Drift(cs.s.ttl)-cs.s.age(), time.Millisecond)
 }
 
-func (p *claimState) markReleased(ctx context.Context, keep time.Duration) error {
-	if p.released {
+func (cs *claimState) markReleased(ctx context.Context, keep time.Duration) error {
+	if cs.released {
 		return nil
 	}
-	data := releaseMark + strconv.FormatInt(keep.Milliseconds(), 10) + strings.TrimLeft(p.data, "0123456789")
-	ops := slices.Repeat([]op{write(p.node, data, anyVersion)}, releaseWrites)
-	ops[0] = write(p.node, data, p.turn.version)
-	_, err := p.s.Multi(ctx, ops...)
+	data := releaseMark + strconv.FormatInt(keep.Milliseconds(), 10) + strings.TrimLeft(cs.data, "0123456789")
+	ops := slices.Repeat([]op{write(cs.node, data, anyVersion)}, releaseWrites)
+	ops[0] = write(cs.node, data, cs.turn.version)
+	_, err := cs.s.Multi(ctx, ops...)
 	// confirm finds out whether the node is gone, revoked, or marked by an earlier attempt.
 	if err != nil && !errors.Is(err, zk.ErrBadVersion) && !errors.Is(err, zk.ErrNoNode) {
 		return err
 	}
-	p.released = true
+	cs.released = true
 	return nil
 }
 
 // keepUntil records when the MinHold of a released lock ends.
-func (s *session) keepUntil(p *claimState, until driver.Instant) {
+func (s *session) keepUntil(cs *claimState, until driver.Instant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.locks[p]; ok {
-		s.locks[p] = until
+	if _, ok := s.locks[cs]; ok {
+		s.locks[cs] = until
 	}
 }
 

@@ -26,7 +26,9 @@ type sessionPool struct {
 // addPool adds an empty pool. st.mu is held.
 func (st *store) addPool() *sessionPool {
 	p := new(sessionPool)
-	p.Most, p.Usable, p.End = maxClasses, st.usable, st.end
+	p.Most = maxClasses
+	p.Usable = st.usable
+	p.End = st.end
 	p.Make = func(ctx context.Context, ttl time.Duration) (*session, error) { return st.open(ctx, p, ttl) }
 	st.pools = append(st.pools, p)
 	return p

@@ -41,14 +41,14 @@ func (s *session) ended() error { return fmt.Errorf("%w: %w", driver.ErrSessionE
 // age returns the age of the last proof that the session is alive.
 func (s *session) age() time.Duration { return driver.Now().Sub(s.ConfirmedAt()) }
 
-func (s *session) addLock(p *claimState) {
-	s.st.client.Pin().Hold(p, s.ttl, p.lost)
+func (s *session) addLock(cs *claimState) {
+	s.st.client.Pin().Hold(cs, s.ttl, cs.lost)
 	s.mu.Lock()
-	s.locks[p] = driver.Instant{}
+	s.locks[cs] = driver.Instant{}
 	failed := s.failed
 	s.mu.Unlock()
 	if failed {
-		p.lost(s.ended())
+		cs.lost(s.ended())
 	}
 }
 
@@ -59,11 +59,11 @@ func (s *session) holds() bool {
 	return len(s.locks) > 0
 }
 
-func (s *session) removeLock(p *claimState) {
-	s.st.client.Pin().Release(p)
+func (s *session) removeLock(cs *claimState) {
+	s.st.client.Pin().Release(cs)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.locks, p)
+	delete(s.locks, cs)
 }
 
 func (st *store) newSession(s *zkclient.Session) *session {
@@ -134,7 +134,9 @@ func (st *store) open(ctx context.Context, pool *sessionPool, ttl time.Duration)
 func (st *store) usable(ctx context.Context, s *session, idle bool) (bool, error) {
 	st.fresh.CompareAndSwap(s, nil)
 	connectedAt, err := s.AwaitConnected(ctx)
-	if err == nil && (connectedAt.Sub(s.ConfirmedAt()) > 0 || !idle && s.age() >= s.ttl*2/3) {
+	reconnected := connectedAt.Sub(s.ConfirmedAt()) > 0
+	proofIsOld := !idle && s.age() >= s.ttl*2/3
+	if err == nil && (reconnected || proofIsOld) {
 		ctx, cancel := context.WithTimeout(ctx, zkclient.RequestTimeout)
 		defer cancel()
 		err = s.barrier(ctx) // proves that the session existed when the connection or a stall began
@@ -166,7 +168,7 @@ func (s *session) failClaims() {
 	s.failed = true
 	lost := slices.Collect(maps.Keys(s.locks))
 	s.mu.Unlock()
-	for _, p := range lost {
-		p.lost(s.ended())
+	for _, cs := range lost {
+		cs.lost(s.ended())
 	}
 }

@@ -14,21 +14,21 @@ import (
 // takeSlot takes a slot: it writes a number into the node, and then checks whether
 // another node has the same one. After a write the server knows all earlier writes, as
 // long as the connection is the same.
-func (p *claimState) takeSlot(ctx context.Context) error {
-	return p.s.OnOneConn(ctx, func() error {
-		others, err := p.slotsOf(ctx, slices.Collect(maps.Keys(p.predecessors)))
+func (cs *claimState) takeSlot(ctx context.Context) error {
+	return cs.s.OnOneConn(ctx, func() error {
+		others, err := cs.slotsOf(ctx, slices.Collect(maps.Keys(cs.predecessors)))
 		if err != nil {
 			return err
 		}
-		ttl, owner, _ := strings.Cut(p.data, " ")
+		ttl, owner, _ := strings.Cut(cs.data, " ")
 		ttl, _, _ = strings.Cut(ttl, "#")
 		for range 10 {
-			p.slot = others.Choose(p.others + 1)
-			p.data = ttl + slot.Mark(p.slot) + " " + owner
-			if err = p.write(ctx); err != nil {
+			cs.slot = others.Choose(cs.others + 1)
+			cs.data = ttl + slot.Mark(cs.slot) + " " + owner
+			if err = cs.write(ctx); err != nil {
 				return err
 			}
-			if others, err = p.slots(ctx); err != nil || !others.Has(p.slot) {
+			if others, err = cs.slots(ctx); err != nil || !others.Has(cs.slot) {
 				return err
 			}
 		}
@@ -37,27 +37,27 @@ func (p *claimState) takeSlot(ctx context.Context) error {
 }
 
 // slots returns the slot numbers of the other nodes in the queue.
-func (p *claimState) slots(ctx context.Context) (*slot.Survey, error) {
-	names, err := p.s.Children(ctx, p.parent)
+func (cs *claimState) slots(ctx context.Context) (*slot.Survey, error) {
+	names, err := cs.s.Children(ctx, cs.parent)
 	if err != nil {
 		return nil, err
 	}
-	return p.slotsOf(ctx, names)
+	return cs.slotsOf(ctx, names)
 }
 
 // slotsOf returns the slot numbers of the nodes with these names, apart from the claim's own.
-func (p *claimState) slotsOf(ctx context.Context, names []string) (*slot.Survey, error) {
+func (cs *claimState) slotsOf(ctx context.Context, names []string) (*slot.Survey, error) {
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !slot.Is(othersOf(name)) || p.parent+"/"+name == p.node
+		return !slot.Is(othersOf(name)) || cs.parent+"/"+name == cs.node
 	})
-	nodes, err := p.s.GetAllCached(ctx, childPaths(p.parent, names))
+	nodes, err := cs.s.GetAllCached(ctx, childPaths(cs.parent, names))
 	if err != nil {
 		return nil, err
 	}
 	others := new(slot.Survey)
 	for _, n := range nodes {
 		ttl, _, _ := strings.Cut(n.Data, " ")
-		others.Add(strings.TrimSuffix(ttl, revoked), p.behind(n.Stat))
+		others.Add(strings.TrimSuffix(ttl, revoked), cs.behind(n.Stat))
 	}
 	return others, nil
 }

@@ -43,35 +43,35 @@ func runOf(node string, queue zkclient.Stat) readerRun {
 
 // joinAsReader is joinQueue for a reader. It returns only the reader's own name if it is in a run
 // that was seen with only readers before it.
-func (p *claimState) joinAsReader(ctx context.Context, path string, acl []zk.ACL) (names []string, err error) {
-	leading, known := p.s.leadingRun(p.parent)
-	creation, err := p.s.BeginMulti(ctx, create(path, p.data, zk.FlagEphemeralSequential, acl), write(p.parent, "", anyVersion))
+func (cs *claimState) joinAsReader(ctx context.Context, path string, acl []zk.ACL) (names []string, err error) {
+	leading, known := cs.s.leadingRun(cs.parent)
+	creation, err := cs.s.BeginMulti(ctx, create(path, cs.data, zk.FlagEphemeralSequential, acl), write(cs.parent, "", anyVersion))
 	if err != nil {
 		return nil, err
 	}
 	var listErr error
 	if !known {
-		names, listErr = p.listQueue(ctx)
+		names, listErr = cs.listQueue(ctx)
 	}
 	res, err := creation.Await(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p.node = res[0].Path
-	p.zxid = res[1].Mzxid
-	own := baseName(p.node)
-	run := runOf(p.node, res[1].Stat)
+	cs.node = res[0].Path
+	cs.zxid = res[1].Mzxid
+	own := baseName(cs.node)
+	run := runOf(cs.node, res[1].Stat)
 	if known {
 		if run == leading {
 			return []string{own}, nil
 		}
-		names, listErr = p.listQueue(ctx)
+		names, listErr = cs.listQueue(ctx)
 	}
 	onlyReaders := slices.Contains(names, own) && !slices.ContainsFunc(names, isOtherClaim)
 	if len(names) < longQueue || !onlyReaders {
 		run = readerRun{}
 	}
-	p.s.setLeadingRun(p.parent, run)
+	cs.s.setLeadingRun(cs.parent, run)
 	return names, listErr
 }
 
@@ -82,11 +82,11 @@ func isOtherClaim(name string) bool {
 }
 
 // expectsReaders reports whether the claim is a reader, and probably finds only readers in its queue.
-func (p *claimState) expectsReaders() bool {
-	if p.others != driver.Any {
+func (cs *claimState) expectsReaders() bool {
+	if cs.others != driver.Any {
 		return false
 	}
-	_, known := p.s.leadingRun(p.parent)
+	_, known := cs.s.leadingRun(cs.parent)
 	return known
 }
 

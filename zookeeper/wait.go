@@ -15,16 +15,16 @@ import (
 
 // Wait implements [driver.Waiter].
 func (st *store) Wait(ctx context.Context, c *driver.Claim) {
-	p := c.Data.(*claimState)
+	cs := c.Data.(*claimState)
 	for {
-		look := time.NewTimer(p.nextCheck())
+		look := time.NewTimer(cs.nextCheck())
 		select {
 		case <-look.C:
-			p.evictDeadWaiter(ctx)
+			cs.evictDeadWaiter(ctx)
 			continue
-		case <-p.ahead.Fired():
-			if p.ahead.Deleted() {
-				delete(p.predecessors, baseName(p.ahead.Path()))
+		case <-cs.ahead.Fired():
+			if cs.ahead.Deleted() {
+				delete(cs.predecessors, baseName(cs.ahead.Path()))
 			}
 		case <-ctx.Done():
 		}
@@ -34,54 +34,54 @@ func (st *store) Wait(ctx context.Context, c *driver.Claim) {
 }
 
 // setWatcher replaces the watch that the claim waits for.
-func (p *claimState) setWatcher(ahead *zkclient.Watcher) {
-	if p.ahead != nil {
-		p.ahead.Drop()
+func (cs *claimState) setWatcher(ahead *zkclient.Watcher) {
+	if cs.ahead != nil {
+		cs.ahead.Drop()
 	}
-	p.ahead = ahead
+	cs.ahead = ahead
 }
 
 // watchAhead sets a watch on the predecessor prev, or on the queue if that is empty, and describes
 // the holder in c. It reports whether a predecessor has already left.
-func (p *claimState) watchAhead(ctx context.Context, c *driver.Claim, prev string) (left bool, err error) {
+func (cs *claimState) watchAhead(ctx context.Context, c *driver.Claim, prev string) (left bool, err error) {
 	if prev == "" {
-		if left, err := p.watchQueue(ctx); left || err != nil {
+		if left, err := cs.watchQueue(ctx); left || err != nil {
 			return left, err
 		}
 	} else {
-		node, ahead, err := p.s.Watch(ctx, p.parent+"/"+prev)
+		node, ahead, err := cs.s.Watch(ctx, cs.parent+"/"+prev)
 		if errors.Is(err, zk.ErrNoNode) {
 			return true, nil
 		}
 		if err != nil {
-			return false, zkclient.Classify(err, p.parent)
+			return false, zkclient.Classify(err, cs.parent)
 		}
-		p.setWatcher(ahead)
-		if !p.behind(node.Stat) {
-			delete(p.predecessors, prev)
+		cs.setWatcher(ahead)
+		if !cs.behind(node.Stat) {
+			delete(cs.predecessors, prev)
 			return true, nil
 		}
-		if len(p.predecessors) == 1 {
+		if len(cs.predecessors) == 1 {
 			describe(c, node)
 			return false, nil
 		}
 	}
-	_, _ = p.holder(ctx, c, maps.Clone(p.predecessors)) // the holder is only information for people
+	_, _ = cs.holder(ctx, c, maps.Clone(cs.predecessors)) // the holder is only information for people
 	return false, nil
 }
 
 // watchQueue sets a watch on the queue, which ends when a node comes or goes. It reports
 // whether one of the nodes before the claim's has already left.
-func (p *claimState) watchQueue(ctx context.Context) (left bool, err error) {
-	names, n, err := p.s.WatchChildren(ctx, p.parent)
+func (cs *claimState) watchQueue(ctx context.Context) (left bool, err error) {
+	names, n, err := cs.s.WatchChildren(ctx, cs.parent)
 	switch {
 	case errors.Is(err, zk.ErrNoNode):
 		return true, nil
 	case err != nil:
-		return false, zkclient.Classify(err, p.parent)
+		return false, zkclient.Classify(err, cs.parent)
 	}
-	p.setWatcher(n)
-	for name := range p.predecessors {
+	cs.setWatcher(n)
+	for name := range cs.predecessors {
 		if !slices.Contains(names, name) {
 			return true, nil
 		}

@@ -48,56 +48,56 @@ type turn struct {
 func (t *turn) mustWrite() bool { return t.marked && t.version <= waitingVersion }
 
 // nextCheck returns when to call evictDeadWaiter again.
-func (p *claimState) nextCheck() time.Duration {
-	switch t := &p.turn; {
+func (cs *claimState) nextCheck() time.Duration {
+	switch t := &cs.turn; {
 	case !t.marked:
 		return markDelay
 	case t.next != "":
-		return max(t.since.Add(p.turnTimeout()).Left(driver.Now()), 0)
+		return max(t.since.Add(cs.turnTimeout()).Left(driver.Now()), 0)
 	}
-	return max(checkInterval, time.Duration(len(p.predecessors))*checkSpacing)
+	return max(checkInterval, time.Duration(len(cs.predecessors))*checkSpacing)
 }
 
-// turnTimeout returns how long p.turn.next may take to write its node before it counts as dead.
-func (p *claimState) turnTimeout() time.Duration {
-	return max(maxTurnTimeout>>min(p.turn.dead, 8), minTurnTimeout) + 4*p.s.st.client.PeakRTT()
+// turnTimeout returns how long cs.turn.next may take to write its node before it counts as dead.
+func (cs *claimState) turnTimeout() time.Duration {
+	return max(maxTurnTimeout>>min(cs.turn.dead, 8), minTurnTimeout) + 4*cs.s.st.client.PeakRTT()
 }
 
 // evictDeadWaiter marks the claim's node as waiting on its first call. Later calls delete a
 // predecessor whose turn has come but which has not taken the lock within turnTimeout. The delete
 // requires waitingVersion, so it never removes a holder. Errors are ignored: the next call retries.
-func (p *claimState) evictDeadWaiter(ctx context.Context) {
-	t := &p.turn
+func (cs *claimState) evictDeadWaiter(ctx context.Context) {
+	t := &cs.turn
 	if !t.marked {
 		t.marked = true
-		if _, err := p.s.Multi(ctx, write(p.node, p.data, 0)); err == nil {
+		if _, err := cs.s.Multi(ctx, write(cs.node, cs.data, 0)); err == nil {
 			t.version = waitingVersion
 		}
 		return
 	}
-	connectedAt, _ := p.s.ConnectedAt()
+	connectedAt, _ := cs.s.ConnectedAt()
 	interrupted := connectedAt.IsZero() || connectedAt.Sub(t.since) > 0
 	if interrupted {
 		t.next = "" // that waiter may have been disconnected too, so its timeout restarts
-	} else if t.next != "" && t.since.Add(p.turnTimeout()).Reached(driver.Now()) {
-		err := p.s.Delete(ctx, p.parent+"/"+t.next, waitingVersion)
+	} else if t.next != "" && t.since.Add(cs.turnTimeout()).Reached(driver.Now()) {
+		err := cs.s.Delete(ctx, cs.parent+"/"+t.next, waitingVersion)
 		if zkclient.Answered(err) { // without an answer, live waiters may be disconnected too
 			t.dead++
 		}
 		t.next = "" // if the node still exists, its timeout restarts
 	}
-	p.observeTurn(ctx)
+	cs.observeTurn(ctx)
 }
 
-// observeTurn sets p.turn.next to a predecessor whose turn has come but which is still marked as
+// observeTurn sets cs.turn.next to a predecessor whose turn has come but which is still marked as
 // waiting. The timeout starts when a node is first seen in that state.
-func (p *claimState) observeTurn(ctx context.Context) {
-	t := &p.turn
-	if found, err := p.readQueue(ctx); !found || err != nil {
+func (cs *claimState) observeTurn(ctx context.Context) {
+	t := &cs.turn
+	if found, err := cs.readQueue(ctx); !found || err != nil {
 		return
 	}
-	names := p.predecessors.turns()
-	stats, err := p.s.StatAll(ctx, childPaths(p.parent, names))
+	names := cs.predecessors.turns()
+	stats, err := cs.s.StatAll(ctx, childPaths(cs.parent, names))
 	if err != nil {
 		return
 	}
@@ -120,24 +120,24 @@ func (p *claimState) observeTurn(ctx context.Context) {
 
 // takeTurn removes the node's mark as waiting. The error is ErrNoNode if the node was
 // deleted before that.
-func (p *claimState) takeTurn(ctx context.Context) error {
-	if p.turn.mustWrite() {
-		return p.write(ctx)
+func (cs *claimState) takeTurn(ctx context.Context) error {
+	if cs.turn.mustWrite() {
+		return cs.write(ctx)
 	}
 	return nil
 }
 
-// write writes p.data to the node, and raises the node's version above waitingVersion in the same
+// write writes cs.data to the node, and raises the node's version above waitingVersion in the same
 // transaction. After that no waiter can evict the node.
-func (p *claimState) write(ctx context.Context) error {
-	t := &p.turn
+func (cs *claimState) write(ctx context.Context) error {
+	t := &cs.turn
 	for {
 		last := max(t.version, waitingVersion)
 		var ops []op
 		for v := t.version; v <= last; v++ { // the write that marks it as waiting may still be under way
-			ops = append(ops, write(p.node, p.data, v))
+			ops = append(ops, write(cs.node, cs.data, v))
 		}
-		_, err := p.s.Multi(ctx, ops...)
+		_, err := cs.s.Multi(ctx, ops...)
 		if err == nil {
 			t.version = last + 1
 			return nil
@@ -145,13 +145,13 @@ func (p *claimState) write(ctx context.Context) error {
 		if !errors.Is(err, zk.ErrBadVersion) {
 			return err
 		}
-		node, err := p.s.Get(ctx, p.node)
+		node, err := cs.s.Get(ctx, cs.node)
 		if err != nil {
 			return err
 		}
 		ttl, _, _ := strings.Cut(node.Data, " ")
 		if strings.HasSuffix(ttl, revoked) { // an earlier attempt took the lock, and Break has revoked it
-			p.lost(driver.ErrRevoked)
+			cs.lost(driver.ErrRevoked)
 		}
 		t.version = node.Version
 	}

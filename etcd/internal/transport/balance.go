@@ -45,7 +45,8 @@ func (c *connector) invoke(ctx context.Context, method string, req, reply any, _
 			return err
 		}
 		var server peer.Peer
-		token, before := c.logins.current(), c.answers.Load()
+		token := c.logins.current()
+		before := c.answers.Load()
 		s.asked.CompareAndSwap(nil, new(time.Now()))
 		err = s.Invoke(withToken(ctx, token), method, req, reply, append(slices.Clip(opts), grpc.WaitForReady(false), grpc.Peer(&server))...)
 		s.asked.Store(nil)
@@ -136,7 +137,8 @@ func (c *connector) pick(ctx context.Context, policy waitPolicy) (*serverConn, e
 			c.mu.Unlock()
 			return s, nil
 		}
-		changed, err := c.changed, c.failureLocked(policy)
+		changed := c.changed
+		err := c.failureLocked(policy)
 		c.mu.Unlock()
 		if err != nil {
 			return nil, err

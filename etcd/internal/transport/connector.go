@@ -192,7 +192,9 @@ func (c *connector) install(r *route, old, s *serverConn) {
 	c.logins.use(s)
 	inUse, retire := context.WithCancel(c.life)
 	s.retire = retire
-	r.conn, r.err, c.verdict = s, nil, nil
+	r.conn = s
+	r.err = nil
+	c.verdict = nil
 	c.routesChangedLocked()
 	c.bg.Go(func() {
 		s.WaitForStateChange(inUse, connectivity.Ready)

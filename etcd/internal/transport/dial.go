@@ -39,7 +39,8 @@ type serverConn struct {
 // dial connects to addr, which is endpoint or one of its addresses. If that fails, the first
 // request returns the cause. The connection is closed when ctx ends.
 func (c *connector) dial(ctx context.Context, endpoint, addr string) (*serverConn, error) {
-	s, creds := &serverConn{addr: addr}, insecure.NewCredentials()
+	s := &serverConn{addr: addr}
+	creds := insecure.NewCredentials()
 	if c.config.TLS != nil {
 		creds = credentials.NewTLS(c.config.TLS)
 	}

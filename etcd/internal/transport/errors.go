@@ -74,8 +74,8 @@ func cannotRead(prefix string, err error) error {
 // cannotServe reports whether a member answered that it is a learner, is stopping or has no
 // leader. The code of the first varies with the server's version.
 func cannotServe(err error) bool {
-	return errors.Is(err, rpctypes.ErrStopped) || errors.Is(err, rpctypes.ErrNoLeader) ||
-		err != nil && strings.HasSuffix(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
+	isLearner := err != nil && strings.HasSuffix(err.Error(), rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner))
+	return isLearner || errors.Is(err, rpctypes.ErrStopped) || errors.Is(err, rpctypes.ErrNoLeader)
 }
 
 // IsPermanent reports whether an error lasts until somebody changes a setting.

@@ -106,7 +106,8 @@ func (c *Client) hedge[T any](ctx context.Context, req *Request, send func(conte
 			// Another address may serve, so a member that cannot counts as silent for a while.
 			retry := cannotServe(a.err) && req.sent.Load() < maxCopies
 			failed++
-			if a.err == nil || IsRefused(a.err) || failed == req.sent.Load() && !retry {
+			allFailed := failed == req.sent.Load() && !retry
+			if a.err == nil || IsRefused(a.err) || allFailed {
 				return a.res, a.err
 			}
 		case <-next.C:
@@ -121,7 +122,8 @@ func (c *Client) hedge[T any](ctx context.Context, req *Request, send func(conte
 			}
 			next.Reset(late)
 		case semaphore <- struct{}{}:
-			semaphore, release = nil, sync.OnceFunc(func() { <-c.hedging })
+			semaphore = nil
+			release = sync.OnceFunc(func() { <-c.hedging })
 			time.AfterFunc(maxSilence, release)
 			next.Reset(late)
 			if req.sent.Load() < maxCopies {
@@ -192,7 +194,8 @@ func (lt *latencyTracker) hedgeDelay() time.Duration {
 // observeTimeout records that an answer is late. It reports whether it is time for new connections:
 // no request has been answered for long enough, and the present ones are not new.
 func (lt *latencyTracker) observeTimeout(late time.Duration) bool {
-	now, expected := driver.Now(), lt.expected()
+	now := driver.Now()
+	expected := lt.expected()
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
 	lt.silent++

@@ -161,7 +161,8 @@ func (c *connector) identifyAtOurID(ctx context.Context, s *serverConn) (string,
 
 // verify checks that the server of a new connection belongs to the pinned cluster.
 func (c *connector) verify(ctx context.Context, s *serverConn) error {
-	pinned, seen := c.pin.ID(), c.revision.Load()
+	pinned := c.pin.ID()
+	seen := c.revision.Load()
 	id, err := c.identifyAtOurID(ctx, s)
 	switch {
 	case err != nil:

@@ -64,7 +64,8 @@ func (c *Client) sampleServers(ctx context.Context) (string, error) {
 		member   uint64
 		identity string
 	}
-	g, seen := c.guard, make(map[server]string)
+	g := c.guard
+	seen := make(map[server]string)
 	var first time.Time
 	for reads := 1; ; reads++ {
 		res, err := c.hedge(ctx, &Request{probe: true}, func(ctx context.Context) (*clientv3.GetResponse, error) {
@@ -86,7 +87,8 @@ func (c *Client) sampleServers(ctx context.Context) (string, error) {
 		if id == identity {
 			g.revision.Store(res.Header.GetRevision())
 		}
-		if majority || reads >= g.servers() && (time.Since(first) >= clusterpin.TieWait || len(seen) >= g.servers()) {
+		tieIsFinal := time.Since(first) >= clusterpin.TieWait || len(seen) >= g.servers()
+		if majority || reads >= g.servers() && tieIsFinal {
 			return id, err
 		}
 		if reads >= g.servers() { // the other connections may not be ready
@@ -112,7 +114,9 @@ func (g *guard) skipForeign[T any](ctx context.Context, send func(context.Contex
 		if errors.Is(err, clusterpin.ErrForeign) || errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			g.doubted.Store(new(time.Now()))
 		}
-		if again := isRejection(err) && attempt <= 4*(g.servers()-1) || errors.Is(err, errRepinned) && attempt < 10; !again {
+		tryOtherServer := isRejection(err) && attempt <= 4*(g.servers()-1)
+		tryNewPin := errors.Is(err, errRepinned) && attempt < 10
+		if !tryOtherServer && !tryNewPin {
 			return res, err
 		}
 	}

@@ -45,8 +45,10 @@ func tally(votes []vote) vote {
 	all.id, _, all.err = clusterpin.Choose(idsOf(votes))
 	all.unanimous = true
 	for _, v := range votes {
-		all.reached, all.denied = all.reached || v.reached, all.denied || v.denied
-		all.mixed = all.mixed || v.mixed || v.id != "" && v.id != all.id
+		all.reached = all.reached || v.reached
+		all.denied = all.denied || v.denied
+		differs := v.id != "" && v.id != all.id
+		all.mixed = all.mixed || v.mixed || differs
 		all.unanimous = all.unanimous && v.unanimous && v.id == all.id
 		switch {
 		case v.id != "" && v.id == all.id:
@@ -60,7 +62,9 @@ func tally(votes []vote) vote {
 		}
 	}
 	if all.id != "" && lead < 0 { // the members of one cluster have the same users
-		all.id, all.err, all.mixed = "", fmt.Errorf("%w; most refuse this user", clusterpin.ErrMixed), true
+		all.id = ""
+		all.err = fmt.Errorf("%w; most refuse this user", clusterpin.ErrMixed)
+		all.mixed = true
 	}
 	if all.id == "" && all.err == nil {
 		all.err = errclass.Login(failed...)

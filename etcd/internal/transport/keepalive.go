@@ -170,7 +170,8 @@ func (s *keepAliveStream) run(ctx context.Context, leases pb.LeaseClient) {
 	stream, err := leases.LeaseKeepAlive(clientv3.WithRequireLeader(ctx))
 	s.over.Store(err != nil)
 	s.mu.Lock()
-	s.stream, s.err = stream, err
+	s.stream = stream
+	s.err = err
 	s.mu.Unlock()
 	close(s.opened)
 	for err == nil {
@@ -203,7 +204,8 @@ func (s *keepAliveStream) answered(res *pb.LeaseKeepAliveResponse) error {
 	}
 	ka := s.pending[0]
 	s.pending = s.pending[1:]
-	ka.Term, ka.ttl = res.Header.RaftTerm, res.TTL
+	ka.Term = res.Header.RaftTerm
+	ka.ttl = res.TTL
 	close(ka.done)
 	return nil
 }

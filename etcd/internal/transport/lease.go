@@ -75,7 +75,8 @@ func (c *Client) InDoubt() bool {
 // cluster may have done that, so a transaction must have seen a key under the lease. Even so it is no
 // proof if a server chose its ID, or if another copy of req may have taken that to another cluster.
 func (c *Client) AddProof(id clientv3.LeaseID, ttl time.Duration, req *Request) {
-	if c.guard == nil || c.guard.servers() > 1 || c.leaseClient != nil && req.Copies() == 1 {
+	onlyHere := c.leaseClient != nil && req.Copies() == 1
+	if c.guard == nil || c.guard.servers() > 1 || onlyHere {
 		c.Pin.AddLease(int64(id), ttl)
 	}
 }

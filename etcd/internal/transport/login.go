@@ -129,7 +129,8 @@ func (l *logins) tryTokens(ctx context.Context, s *serverConn, read func(context
 		return err
 	}
 	current := l.current()
-	s.token, s.offered = current, current
+	s.token = current
+	s.offered = current
 	if current != "" && settles(current, slowLogin) {
 		return err
 	}
@@ -261,7 +262,8 @@ func loginWithRetry(ctx context.Context, login func() (string, error)) (string, 
 				return a.token, a.err
 			}
 		case <-late.C:
-			open, pause = open+1, 3*pause
+			open = open + 1
+			pause = 3 * pause
 			late.Reset(pause)
 			go start()
 		case <-ctx.Done():

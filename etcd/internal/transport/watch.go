@@ -137,7 +137,8 @@ func (ws *watches) fail(s *watchStream) {
 	if ws.cur != s {
 		return
 	}
-	ws.cur, ws.retryAt = nil, driver.Now().Add(ws.pause)
+	ws.cur = nil
+	ws.retryAt = driver.Now().Add(ws.pause)
 	ws.pause = ws.backoff.Next()
 }
 

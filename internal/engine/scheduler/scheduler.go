@@ -62,17 +62,20 @@ func New[O any](due func(owners []O, now driver.Instant)) *Scheduler[O] {
 func (a *Scheduler[O]) Set(e *Entry[O], at, now driver.Instant) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.closed || e.removed || a.empty != nil && e.index == 0 {
+	newAfterShut := a.empty != nil && e.index == 0
+	if a.closed || e.removed || newAfterShut {
 		return false
 	}
 	if !a.running {
-		a.running, a.measured = true, now.Mono()
+		a.running = true
+		a.measured = now.Mono()
 		go a.run()
 	}
 	if a.last.Sub(now) > 0 { // the machine was suspended since now was read
 		now = a.last
 	}
-	e.at, e.due = at, dueAt(at, now)
+	e.at = at
+	e.due = dueAt(at, now)
 	if e.index == 0 {
 		heap.Push(&a.entries, e)
 	} else {
@@ -191,7 +194,8 @@ func (a *Scheduler[O]) take(owners []O, now driver.Instant) []O {
 	}
 	for len(a.entries) > 0 && a.entries[0].due <= now.Mono() {
 		e := a.entries[0]
-		e.at, e.due = driver.Never, forever
+		e.at = driver.Never
+		e.due = forever
 		heap.Fix(&a.entries, 0)
 		owners = append(owners, e.Owner)
 	}
@@ -204,7 +208,8 @@ func (a *Scheduler[O]) rest() time.Duration {
 	defer a.mu.Unlock()
 	now := driver.Now().Mono()
 	if now-a.measured >= mostTick { // the entry with the least grain may be gone
-		a.tick, a.measured = mostTick, now
+		a.tick = mostTick
+		a.measured = now
 		for _, e := range a.entries {
 			if e.at != driver.Never {
 				a.tick = min(a.tick, e.grain())

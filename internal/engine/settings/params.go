@@ -92,7 +92,8 @@ func Grace(d time.Duration) Option {
 		if d < 0 {
 			return detail.Errorf(driver.ErrInvalid, "Grace %v is negative", d)
 		}
-		s.Grace, s.GraceIfExpiring = d, 0
+		s.Grace = d
+		s.GraceIfExpiring = 0
 		return nil
 	})
 }

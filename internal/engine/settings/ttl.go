@@ -85,7 +85,8 @@ func (s *Lock) ttlWithGrace() string {
 
 // useNearest names the accepted TTLs that are nearest to that of s.
 func (s *Lock) useNearest(t *Traits) string {
-	step, least := t.step(), max(t.MinTTL, time.Millisecond)
+	step := t.step()
+	least := max(t.MinTTL, time.Millisecond)
 	longest := t.MaxTTL.Truncate(step) - s.Grace
 	if longest < least {
 		return fmt.Sprintf("use a TTL of %v with a %s of at most %v", least, s.graceName(), t.MaxTTL.Truncate(step)-least)

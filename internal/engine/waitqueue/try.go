@@ -31,7 +31,8 @@ func (ts *Tries) Join(ctx context.Context, quit <-chan struct{}, name string) (m
 	for {
 		ts.mu.Lock()
 		t := ts.tries[name]
-		if t == nil || t == before || before == nil && time.Since(t.began) >= shareTimeout {
+		isSlow := t != nil && before == nil && time.Since(t.began) >= shareTimeout
+		if t == nil || t == before || isSlow {
 			defer ts.mu.Unlock()
 			if ts.tries == nil {
 				ts.tries = make(map[string]*Try)

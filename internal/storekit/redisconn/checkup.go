@@ -92,7 +92,8 @@ func Checkup(ctx context.Context, client goredis.UniversalClient, addr string, q
 		}
 		all = append(all, checkup.Unchecked(addr+": persistence (appendonly, appendfsync)", "the server does not show these settings; "+effect("a restart may lose locks"), mend))
 	}
-	if most, now := number("maxclients"), number("connected_clients"); most > 0 && now > most/10*9 {
+	most := number("maxclients")
+	if now := number("connected_clients"); most > 0 && now > most/10*9 {
 		found(true, fmt.Sprintf("%d of %d connections are in use", now, most), "at maxclients, new clients cannot acquire locks and reconnecting ones cannot renew them", set("maxclients "+strconv.FormatInt(2*max(most, now), 10)))
 	}
 	return all, nil

@@ -21,7 +21,8 @@ func Unwrap(client goredis.Scripter) goredis.UniversalClient {
 }
 
 func unwrap(v reflect.Value, depth int) goredis.UniversalClient {
-	if !v.IsValid() || depth == 0 || v.Kind() == reflect.Pointer && v.IsNil() {
+	isNil := !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()
+	if isNil || depth == 0 {
 		return nil
 	}
 	if v.CanAddr() {

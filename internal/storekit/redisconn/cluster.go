@@ -54,7 +54,8 @@ func (c *Cluster) Pool(addr string) *Pool {
 		template := goredis.NewClient(&o) // it fills in the defaults
 		p = NewOwnPool(template, c.refuseEviction)
 		_ = template.Close()
-		p.seeds, p.maxAge = c.seeds, max(p.maxLifetime, redialDelay)
+		p.seeds = c.seeds
+		p.maxAge = max(p.maxLifetime, redialDelay)
 		c.pools[addr] = p
 		if c.closed {
 			_ = p.Close()

@@ -60,7 +60,8 @@ func splitAddr(addr string) (host string, port int64) {
 type topologyHook struct{ routeHook }
 
 func (h topologyHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
-	send, sendAll := h.routeHook.ProcessHook(next), h.ProcessPipelineHook(nil)
+	send := h.routeHook.ProcessHook(next)
+	sendAll := h.ProcessPipelineHook(nil)
 	return func(ctx context.Context, cmd goredis.Cmder) error {
 		asked, ok := cmd.(*goredis.ClusterShardsCmd)
 		if !ok {

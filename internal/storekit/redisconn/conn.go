@@ -117,7 +117,10 @@ func (c *conn) resume(o goredis.Options) bool {
 	o.OnConnect = nil
 	o.CredentialsProvider = nil
 	o.CredentialsProviderContext = nil
-	o.Username, o.Password, o.ClientName, o.DB = "", "", "", 0
+	o.Username = ""
+	o.Password = ""
+	o.ClientName = ""
+	o.DB = 0
 	c.client = goredis.NewClient(&o)
 	c.hooks = 0
 	c.used = time.Now()
@@ -197,6 +200,7 @@ func Lean(theirs *goredis.Options) goredis.Options {
 	o.DisableIdentity = true
 	o.PipelinePoolSize = -1
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-	o.ClientSideCache, o.ClientSideCacheConfig = nil, nil
+	o.ClientSideCache = nil
+	o.ClientSideCacheConfig = nil
 	return o
 }

@@ -38,7 +38,8 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 				break
 			}
 			if c, e := a.dialTLS(ctx, network, addr, host, timeout); e == nil {
-				conn, err = c, nil
+				conn = c
+				err = nil
 			}
 		}
 	}

@@ -55,7 +55,9 @@ func (d *userDialer) isDirect(ctx context.Context, conn net.Conn, addr string) b
 	_, encrypted := conn.(interface {
 		HandshakeContext(ctx context.Context) error
 	})
-	if !ok || strconv.Itoa(remote.Port) != port || net.ParseIP(host) != nil || encrypted && !d.serverName || dialer.Made(conn) {
+	isDirect := ok && strconv.Itoa(remote.Port) == port
+	needsHostName := encrypted && !d.serverName
+	if !isDirect || net.ParseIP(host) != nil || needsHostName || dialer.Made(conn) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -155,8 +155,9 @@ func (ks Keyspace) readLocks(ctx context.Context, server goredis.UniversalClient
 
 // isOutOfReach reports whether a key has moved to another node, or belongs to another user.
 func isOutOfReach(err error) bool {
-	return goredis.HasErrorPrefix(err, "MOVED") || goredis.HasErrorPrefix(err, "ASK") ||
-		goredis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "key")
+	moved := goredis.HasErrorPrefix(err, "MOVED") || goredis.HasErrorPrefix(err, "ASK")
+	forbidden := goredis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "key")
+	return moved || forbidden
 }
 
 // yieldHolders yields the holders of locks, and reports whether to continue. It reads those of the

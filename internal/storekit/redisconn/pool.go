@@ -73,8 +73,10 @@ func NewPool(client goredis.UniversalClient, refuseEviction bool) *Pool {
 	if !ok {
 		return nil
 	}
-	o, hooks := theirs.Options(), hookLoader(theirs)
-	if hooks == nil || o.Addr == FailoverAddr || o.ReadTimeout < 0 || o.WriteTimeout < 0 || o.StreamingCredentialsProvider != nil {
+	o := theirs.Options()
+	hooks := hookLoader(theirs)
+	lacksDeadlines := o.ReadTimeout < 0 || o.WriteTimeout < 0
+	if hooks == nil || o.Addr == FailoverAddr || lacksDeadlines || o.StreamingCredentialsProvider != nil {
 		return nil
 	}
 	p := NewOwnPool(theirs, refuseEviction)
@@ -98,10 +100,16 @@ func NewOwnPool(client *goredis.Client, refuseEviction bool) *Pool {
 		Size: p.size, Few: fewConnections, Spare: 1, MaxIdle: capped(p.size, o.MaxIdleConns),
 		Pause: redialDelay, MaxFailures: maxFailures,
 	})
-	o.PoolSize, o.MinIdleConns, o.MaxIdleConns, o.MaxActiveConns = 1, 0, 0, 0
+	o.PoolSize = 1
+	o.MinIdleConns = 0
+	o.MaxIdleConns = 0
+	o.MaxActiveConns = 0
 	p.dialer = newUserDialer(client.Options())
-	o.ConnMaxIdleTime, o.ConnMaxLifetime, o.Dialer = -1, 0, p.dialer.dial
-	p.options, p.router = o, goredis.NewClient(&o)
+	o.ConnMaxIdleTime = -1
+	o.ConnMaxLifetime = 0
+	o.Dialer = p.dialer.dial
+	p.options = o
+	p.router = goredis.NewClient(&o)
 	p.router.AddHook(routeHook{p})
 	return p
 }
@@ -211,7 +219,10 @@ func enter(ctx context.Context, semaphore chan<- struct{}) error {
 // get returns a connection that is not known to be closed, which must be passed to put.
 func (p *Pool) get(ctx context.Context, renewal bool) (*conn, error) {
 	c, err := p.conns.Get(ctx, renewal)
-	for tries := p.size + 1; err == nil && tries > 0 && (p.wasFrozen(c) || !c.isOpen()); tries-- {
+	for tries := p.size + 1; err == nil && tries > 0; tries-- {
+		if !p.wasFrozen(c) && c.isOpen() {
+			break
+		}
 		p.conns.Drop(c)
 		c, err = p.conns.Get(ctx, renewal)
 	}
@@ -236,12 +247,16 @@ func (p *Pool) wasFrozen(c *conn) bool {
 // put takes c back, after its late replies if there are any. If c broke or its server cannot
 // serve, all connections are replaced, since each of them might cost a renewal too.
 func (p *Pool) put(c *conn) {
-	now, late, closed := time.Now(), c.socket.late, c.socket.closed.Load()
-	suspect := c.refused || closed && !late && now.Sub(c.used) > suspectAfter
+	now := time.Now()
+	late := c.socket.late
+	closed := c.socket.closed.Load()
+	brokeWhileIdle := closed && !late && now.Sub(c.used) > suspectAfter
+	suspect := c.refused || brokeWhileIdle
 	if c.refused {
 		dialer.Avoid(c.raw)
 	}
-	c.used, c.refused = now, false
+	c.used = now
+	c.refused = false
 	if suspect && now.Sub(p.conns.State().Last.Ended) > suspectAfter {
 		p.conns.Replace()
 	}

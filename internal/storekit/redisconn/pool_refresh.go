@@ -35,7 +35,8 @@ func (p *Pool) startRefresh() {
 func (p *Pool) refresh() {
 	// A server that is full of our idle connections would never accept their replacement.
 	p.conns.CloseIdle(1, func(c *conn) bool { return time.Since(c.used) >= spareFor })
-	next, state := min(p.maxAge, recheckAfter), p.conns.State()
+	next := min(p.maxAge, recheckAfter)
+	state := p.conns.State()
 	p.mu.Lock()
 	unused := min(time.Since(state.Returned), time.Since(p.woken)) >= p.maxIdleTime
 	p.mu.Unlock()

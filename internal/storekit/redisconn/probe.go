@@ -14,7 +14,9 @@ import (
 // with the dialer and the login of like.
 func InfoOf(ctx context.Context, like *goredis.Options, addr string) (string, error) {
 	o := Lean(like)
-	o.Addr, o.DB, o.MinIdleConns = addr, 0, 0
+	o.Addr = addr
+	o.DB = 0
+	o.MinIdleConns = 0
 	return await.Call(ctx, func() (string, error) { // a user's callback may ignore ctx
 		conn, err := o.Dialer(ctx, "tcp", addr) // the client would log a failed dial
 		if err != nil {

@@ -43,7 +43,8 @@ func Redirects(from string, requests []*Request) map[string][]*Request {
 // ClusterClient has none for a new master that has no hash slot yet. The caller closes it.
 func NodeClient(other *goredis.Client, addr string) *goredis.Client {
 	o := Lean(other.Options())
-	o.Addr, o.MinIdleConns = addr, 0
+	o.Addr = addr
+	o.MinIdleConns = 0
 	client := goredis.NewClient(&o)
 	hooks, _ := Hooks(other)
 	for _, hook := range hooks {

@@ -17,7 +17,8 @@ func (r *respCounter) scan(p []byte) {
 	for len(p) > 0 && !r.invalid {
 		if r.skip > 0 {
 			n := min(r.skip, len(p))
-			r.skip, p = r.skip-n, p[n:]
+			r.skip = r.skip - n
+			p = p[n:]
 			if r.skip == 0 {
 				r.endValue()
 			}
@@ -27,7 +28,10 @@ func (r *respCounter) scan(p []byte) {
 		p = p[1:]
 		switch {
 		case r.kind == 0:
-			r.kind, r.length, r.negative, r.missing = b, 0, false, max(r.missing, 1)
+			r.kind = b
+			r.length = 0
+			r.negative = false
+			r.missing = max(r.missing, 1)
 			r.invalid = b != '$' && b != '*' && b != '+' && b != '-' && b != ':'
 		case b == '\n':
 			r.endLine()

@@ -65,7 +65,9 @@ func (a *Access) OpenSentinels(o *goredis.UniversalOptions, timeout time.Duratio
 	s.known = slices.Clone(o.Addrs)
 	s.clients = make(map[string]*goredis.Client)
 	s.othersIdle = time.AfterFunc(keepOthersFor, s.closeOthers)
-	s.options.DB, s.options.Username, s.options.Password = 0, o.SentinelUsername, o.SentinelPassword
+	s.options.DB = 0
+	s.options.Username = o.SentinelUsername
+	s.options.Password = o.SentinelPassword
 	s.dialer = a.openDialer(timeout, s.probe)
 	master := o.Simple()
 	master.Dialer = s.dialMaster

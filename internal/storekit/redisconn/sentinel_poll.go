@@ -152,7 +152,8 @@ func (s *Sentinels) viewOf(addr string) SentinelView {
 		v.Replicas = append(v.Replicas, r)
 	}
 	count, _ := strconv.Atoi(state.Val()["num-slaves"])
-	v.Unannounced, v.Promotes = count > len(v.Replicas), state.Val()["failover-state"] == "wait_promotion"
+	v.Unannounced = count > len(v.Replicas)
+	v.Promotes = state.Val()["failover-state"] == "wait_promotion"
 	var ids []string
 	for _, fields := range peers.Val() {
 		peer := SentinelEntry(fields)
@@ -161,9 +162,12 @@ func (s *Sentinels) viewOf(addr string) SentinelView {
 		}
 	}
 	slices.Sort(ids)
-	v.ID, v.Live, v.Known = strings.Join(ids, " "), len(v.Peers)+1, len(ids)+1
+	v.ID = strings.Join(ids, " ")
+	v.Live = len(v.Peers) + 1
+	v.Known = len(ids) + 1
 	if peers.Err() != nil {
-		v.Live, v.Known = math.MaxInt, math.MaxInt
+		v.Live = math.MaxInt
+		v.Known = math.MaxInt
 	}
 	return v
 }

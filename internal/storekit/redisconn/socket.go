@@ -163,7 +163,8 @@ func (s *socket) answerOffline(p []byte) int {
 // drain discards the replies that are owed, until the connection is closed. It reports whether the
 // next reply surely belongs to the next request.
 func (s *socket) drain() bool {
-	err, buffer := s.Conn.SetReadDeadline(time.Time{}), make([]byte, 4<<10)
+	err := s.Conn.SetReadDeadline(time.Time{})
+	buffer := make([]byte, 4<<10)
 	for err == nil && s.replies.messages < s.requests.messages && !s.replies.invalid {
 		if s.silence.length() == 0 {
 			s.silence.begin()

@@ -80,9 +80,11 @@ func (s *Settings) readAddress(u *driver.URL) {
 	var hosts, ports []string
 	for _, addr := range u.Addrs("5432") {
 		host, port, _ := net.SplitHostPort(addr) // Addrs has joined them
-		hosts, ports = append(hosts, host), append(ports, port)
+		hosts = append(hosts, host)
+		ports = append(ports, port)
 	}
-	addrs, port := optional(u, "hostaddr"), strings.Join(ports, ",")
+	addrs := optional(u, "hostaddr")
+	port := strings.Join(ports, ",")
 	host := cmp.Or(optional(u, "host"), optional(u, "unix_sock"), u.Socket(), strings.Join(hosts, ","), addrs)
 	if m := socketPort.FindStringSubmatch(host); m != nil {
 		host, port = m[1], m[2]
@@ -131,7 +133,8 @@ func (s *Settings) Config() (*pgconn.Config, error) {
 	var pairs []tls.Certificate
 	if pair, err := urltls.LoadKeyPair(s.path("sslcert"), s.path("sslkey")); err == nil { // else pgx decrypts the key, or fails
 		pairs = append(pairs, pair)
-		keywords["sslcert"], keywords["sslkey"] = "", ""
+		keywords["sslcert"] = ""
+		keywords["sslkey"] = ""
 	}
 	config, err := s.parse(keywords)
 	if err == nil && s.path("sslrootcert") != "" && requiresUnverifiedTLS(config) {

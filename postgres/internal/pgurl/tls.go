@@ -113,7 +113,9 @@ func (s *Settings) configureTLS(config *pgconn.Config, pairs []tls.Certificate) 
 		return errors.New("sslmode=verify-ca without sslrootcert would accept any public certificate: add sslrootcert=FILE, or use sslmode=verify-full")
 	}
 	for _, c := range all {
-		c.RootCAs, c.MinVersion, c.MaxVersion = roots, max(s.minTLS, tls.VersionTLS12), s.maxTLS
+		c.RootCAs = roots
+		c.MinVersion = max(s.minTLS, tls.VersionTLS12)
+		c.MaxVersion = s.maxTLS
 		c.Certificates = append(c.Certificates, pairs...)
 	}
 	if plaintext && s.keywords["sslrootcert"] != "" {

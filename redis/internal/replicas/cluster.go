@@ -11,7 +11,8 @@ import (
 // over until it has heard of it, and is then a replica itself.
 func AskCluster(ctx context.Context, q Question, master goredis.Cmdable, addr string, infoOf InfoOf) Answer {
 	pipeline := master.Pipeline() // see redisconn.SendPipelined
-	slots, info := pipeline.ClusterSlots(ctx), pipeline.Info(ctx, "replication")
+	slots := pipeline.ClusterSlots(ctx)
+	info := pipeline.Info(ctx, "replication")
 	if _, err := pipeline.Exec(ctx); err != nil {
 		return Guess(ctx, q)
 	}

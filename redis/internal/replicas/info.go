@@ -41,7 +41,8 @@ const maxLag = 2
 // ParseInfo reads an answer to INFO. Azure Cache omits the lines of its replicas, and Redis Enterprise
 // gives them port 0. A master that does not say how many it has is taken to have one.
 func ParseInfo(text string) (info Info) {
-	connected, hasLines := 1, false
+	connected := 1
+	hasLines := false
 	for line := range strings.Lines(text) {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), ":"); key {
 		case "role":

@@ -75,7 +75,8 @@ func (m *Master) IgnoreHidden() {
 }
 
 func (m *Master) noteLocked(found Info) {
-	m.last, m.responsive = found, m.responsiveLocked(&found)
+	m.responsive = m.responsiveLocked(&found)
+	m.last = found
 	m.hadReplicas = m.hadReplicas || m.responsive > 0 || found.Attached != nil
 }
 
@@ -133,7 +134,8 @@ func (m *Master) judge(ctx context.Context, p *Plan, confirmed int, found Info, 
 		}
 		m.noteLocked(found)
 		maps.DeleteFunc(m.pauses, func(addr string, _ pause) bool { return found.has(addr) })
-		m.lastSent, m.judged = p.sent, time.Now()
+		m.lastSent = p.sent
+		m.judged = time.Now()
 	}
 	if q.missing != nil || found.ID != q.last.ID || paused != nil {
 		m.confirmedFrom = clock.Mono()
@@ -175,7 +177,8 @@ func (m *Master) mustAskLocked(q *Question) bool {
 	case q.found.hidesAll(): // no list can be compared with it
 		return false
 	}
-	return q.found.ID != q.last.ID || q.gap >= idleAfter || m.absent && q.gap >= returnWithin
+	mayHaveReturned := m.absent && q.gap >= returnWithin
+	return q.found.ID != q.last.ID || q.gap >= idleAfter || mayHaveReturned
 }
 
 func (m *Master) askUnlocked(ctx context.Context, q Question, ask Ask) Answer {
@@ -203,7 +206,8 @@ func (m *Master) weighLocked(p *Plan, q *Question, a Answer) (err error) {
 	for _, s := range a.suspects {
 		before, known := m.pauses[s.addr]
 		next := before.after(s.evidence, now)
-		m.pauses[s.addr], s.evidence = next, next.evidence
+		m.pauses[s.addr] = next
+		s.evidence = next.evidence
 		if !known || next.evidence != before.evidence {
 			p.warning = "new locks pause: " + s.String()
 		}

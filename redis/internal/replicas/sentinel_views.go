@@ -41,7 +41,8 @@ func (all views) heard() coverage {
 	var live, known int
 	for _, v := range all {
 		ids[v.ID] = true
-		live, known = max(live, v.Live), max(known, v.Known)
+		live = max(live, v.Live)
+		known = max(known, v.Known)
 	}
 	switch {
 	case all == nil || len(ids) < live:
@@ -59,7 +60,10 @@ func (all views) settle(q Question, master string) bool {
 	}
 	_, replaced := all.replacement(&q.found, master)
 	hidesReplicas := slices.ContainsFunc(all, func(v redisconn.SentinelView) bool { return v.Unannounced })
-	return replaced || all.heard() >= allLive || !hidesReplicas && len(all.doubts(q, master, some)) == 0
+	if replaced || all.heard() >= allLive {
+		return true
+	}
+	return !hidesReplicas && len(all.doubts(q, master, some)) == 0
 }
 
 // probesSettle reports whether a probe can stand in for the other Sentinels. It cannot for a replica that
@@ -108,7 +112,8 @@ func (all views) doubts(q Question, master string, heard coverage) map[string]do
 		if v.Master != master {
 			continue
 		}
-		isAttached, listsMore := attachedIn(v, &q.found), countCandidates(v) > len(q.found.Attached)
+		isAttached := attachedIn(v, &q.found)
+		listsMore := countCandidates(v) > len(q.found.Attached)
 		for _, r := range v.Replicas {
 			isGone := !within(r, "last-ok-ping-reply", goneAfter) && indexOf(q.missing, r.Addr()) < 0
 			if r.Addr() == master || isAttached(r) || isGone {
@@ -120,7 +125,8 @@ func (all views) doubts(q Question, master string, heard coverage) map[string]do
 			} else { // a Sentinel could choose it now
 				d.needsProbe = d.needsProbe || isCandidate(r) && !r.HasFlag("disconnected")
 			}
-			d.likely = d.likely || listsMore && isCandidate(r) && within(r, "master-link-down-time", maxSilence)
+			leftRecently := isCandidate(r) && within(r, "master-link-down-time", maxSilence)
+			d.likely = d.likely || listsMore && leftRecently
 			d.notPromoted = heard == everyOne
 			d.longSilent = d.longSilent || !within(r, "last-ok-ping-reply", maxSilence)
 			doubts[r.Addr()] = d

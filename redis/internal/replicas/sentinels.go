@@ -83,7 +83,10 @@ func collectionFor(q *Question, addr string) collection {
 			if v == nil {
 				return !q.paused && restAreSilent
 			}
-			return !q.paused && v.name(addr) && (restAreSilent || v.probesSettle(*q, addr))
+			if q.paused || !v.name(addr) {
+				return false
+			}
+			return restAreSilent || v.probesSettle(*q, addr)
 		},
 	}
 }

@@ -26,7 +26,8 @@ func Slow(found Info, write func(n int) (info string, err error)) (addrs []strin
 				return nil, 0, err
 			}
 			if d := time.Since(began); took == 0 || d < took {
-				took, info = d, text
+				took = d
+				info = text
 			}
 			if n > 0 && took-base < noticeable {
 				break

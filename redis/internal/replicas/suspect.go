@@ -41,7 +41,8 @@ type pause struct {
 func (p pause) after(e evidence, now time.Time) pause {
 	isKnown := e == p.evidence && e != promoted
 	wasCertain := p.evidence == promoted || p.evidence == isMaster
-	refutesNothing := e == silent && p.evidence != allSilent || e == allSilent && wasCertain
+	onlySilent := e == silent && p.evidence != allSilent
+	refutesNothing := onlySilent || e == allSilent && wasCertain
 	if !p.until.IsZero() && (isKnown || refutesNothing) {
 		return p
 	}

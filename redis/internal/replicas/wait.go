@@ -40,7 +40,8 @@ func (s *slowReplicas) observe(p *Plan, confirmed int, now time.Time) bool {
 	case p.WaitFor > 1 && now.Sub(p.sent) > slowWait:
 		s.miss(p, p.WaitFor-1, now)
 	case p.WaitFor == p.responsive:
-		s.misses, s.leftOutFor = 0, 0
+		s.misses = 0
+		s.leftOutFor = 0
 	default:
 		s.misses = 0
 	}

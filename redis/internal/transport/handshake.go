@@ -91,7 +91,7 @@ func (c *Client) handshake(ctx context.Context, o Options, hooked bool) error {
 // reachReplicas lets the Client ask the replicas behind a user's client with Sentinels, if it can.
 func (c *Client) reachReplicas(ctx context.Context, info string) {
 	client, ok := redisconn.Unwrap(c.Redis).(*goredis.Client)
-	if !ok || c.owned != nil || !c.replicas.failsOver || c.replicas.required < 0 {
+	if !ok || c.owned != nil || !c.MayFailOver() {
 		return
 	}
 	if direct := redisconn.DirectOptions(ctx, client, info); direct != nil {

@@ -56,10 +56,12 @@ func errNoWait(err error) error {
 func errNoInfo(checksEviction, checksReplicas bool, err error) error {
 	var checks, without []string
 	if checksEviction {
-		checks, without = append(checks, "evicts locks"), append(without, withoutEviction)
+		checks = append(checks, "evicts locks")
+		without = append(without, withoutEviction)
 	}
 	if checksReplicas {
-		checks, without = append(checks, "has replicas"), append(without, withoutReplicas)
+		checks = append(checks, "has replicas")
+		without = append(without, withoutReplicas)
 	}
 	if checks == nil {
 		return nil
@@ -76,11 +78,13 @@ func refusesWait(found replicas.Info, err error) bool {
 // checkWait returns an error if a master with these replicas needs WAIT, and refuses it. If INFO hides
 // some, confirmed says how many replicas there are. It is -1 if the server lacks WAIT.
 func (c *Client) checkWait(ctx context.Context, master goredis.UniversalClient, found replicas.Info) (confirmed int, _ error) {
-	required, expected := c.replicas.required, 0
+	required := c.replicas.required
+	expected := 0
 	if found.Hidden > 0 { // WAIT 0 would count only those that have acknowledged already
 		expected = found.Responsive() + found.Hidden
 	}
-	if required < 0 || required == 0 && found.Attached == nil && expected == 0 {
+	noReplicas := found.Attached == nil && expected == 0
+	if required < 0 || required == 0 && noReplicas {
 		return 0, nil
 	}
 	confirmed, err := master.Do(ctx, "wait", expected, replicas.WaitTimeout.Milliseconds()).Int()

@@ -49,10 +49,12 @@ func (g *Group) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 	}
 	var errs []error
 	var first, last time.Duration // of the clocks
-	hosts, seen := make(map[string][]string), false
+	hosts := make(map[string][]string)
+	seen := false
 	for i, v := range results {
 		s := g.Servers[i]
-		all, errs = append(all, v.found...), append(errs, v.err)
+		all = append(all, v.found...)
+		errs = append(errs, v.err)
 		if host, _, err := net.SplitHostPort(s.Addr); err == nil {
 			hosts[host] = append(hosts[host], s.Addr)
 		}
@@ -60,9 +62,12 @@ func (g *Group) Checkup(ctx context.Context) ([]checkup.Finding, error) {
 			continue
 		}
 		if !seen {
-			first, last, seen = v.ahead, v.ahead, true
+			first = v.ahead
+			last = v.ahead
+			seen = true
 		}
-		first, last = min(first, v.ahead), max(last, v.ahead)
+		first = min(first, v.ahead)
+		last = max(last, v.ahead)
 	}
 	for _, s := range g.Servers {
 		if _, _, wait := s.Quarantine.Seen(); wait > 0 {

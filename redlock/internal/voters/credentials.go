@@ -44,7 +44,8 @@ func (s *streamedCredentials) keep(next auth.UnsubscribeFunc) {
 func (s *streamedCredentials) close() {
 	s.mu.Lock()
 	last := s.unsubscribe
-	s.unsubscribe, s.closed = nil, true
+	s.unsubscribe = nil
+	s.closed = true
 	s.mu.Unlock()
 	s.keep(last)
 }

@@ -58,8 +58,10 @@ func (g *Group) lookAtAll(life context.Context) {
 
 // look reads the server's mark and clock, and gives it a new mark if it needs one.
 func (s *Server) look(ctx context.Context) error {
-	sent, both := driver.Now(), s.Client.Pipeline()
-	mark, clock := both.Get(ctx, s.config.MarkKey), both.Time(ctx)
+	sent := driver.Now()
+	both := s.Client.Pipeline()
+	mark := both.Get(ctx, s.config.MarkKey)
+	clock := both.Time(ctx)
 	if _, err := both.Exec(ctx); err != nil && !errors.Is(err, goredis.Nil) || clock.Err() != nil {
 		return cmp.Or(clock.Err(), err)
 	}

@@ -38,7 +38,8 @@ func (d *Decoder) Validate(op int32) (body []byte, code int32) {
 func (d *Decoder) validateMulti() (body Packet, code int32) {
 	body = slices.Grow(body, len(d.Rest))
 	for !d.Bad {
-		kind, extra := d.Int(), 0
+		kind := d.Int()
+		extra := 0
 		rest := d.Rest
 		done := d.Flag()
 		d.Int()
@@ -53,7 +54,8 @@ func (d *Decoder) validateMulti() (body Packet, code int32) {
 			d.SkipString()
 		case kind == OpCreate2, kind == OpContainer, kind == OpCreateTTL: // go-zookeeper cannot read these
 			d.SkipString()
-			kind, extra = OpCreate, StatSize
+			kind = OpCreate
+			extra = StatSize
 		case kind == OpSetData:
 			d.Take(StatSize)
 		case kind != OpCheck && kind != OpDelete:

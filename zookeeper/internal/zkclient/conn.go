@@ -72,11 +72,13 @@ func newServerConn(s *Session, conn net.Conn, server Endpoint, since driver.Inst
 // fail breaks the serverConn, once.
 func (sc *serverConn) fail(err error) {
 	sc.mu.Lock()
-	calls, watches := sc.calls, sc.watches
+	calls := sc.calls
+	watches := sc.watches
 	if sc.err == nil {
 		sc.err = err
 	}
-	sc.calls, sc.watches = nil, nil
+	sc.calls = nil
+	sc.watches = nil
 	sc.mu.Unlock()
 	sc.cancel()
 	sc.conn.Close()
@@ -190,7 +192,8 @@ func (sc *serverConn) closeSession() *call {
 
 // enqueueLocked adds a request to those to be written.
 func (sc *serverConn) enqueueLocked(c *call, op int32, body wire.Packet) {
-	c.xid, c.op = sc.session.xid.Add(1)&0x7fffffff, op
+	c.xid = sc.session.xid.Add(1) & 0x7fffffff
+	c.op = op
 	sc.calls = append(sc.calls, c)
 	sc.out = append(wire.Packet(sc.out).Int(int32(8+len(body)), c.xid, op), body...)
 	select {

@@ -33,7 +33,9 @@ func (c *Client) Join(ctx context.Context, makePrefix func(*Session) error) (_ *
 		if err == nil {
 			members, err = c.readMembers(ctx, s, answers)
 		}
-		if id := c.ensemble.pin.ID(); err == nil && makePrefix != nil && (id == noPrefix || id == hiddenPrefix) {
+		pinned := c.ensemble.pin.ID()
+		mayLackPrefix := pinned == noPrefix || pinned == hiddenPrefix
+		if err == nil && makePrefix != nil && mayLackPrefix {
 			err = makePrefix(s)
 			if err == nil { // ensembles without the prefix look alike
 				answers, err = c.survey(ctx, s)

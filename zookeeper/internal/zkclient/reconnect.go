@@ -51,15 +51,19 @@ func (s *Session) reconnectLoop() {
 			return
 		}
 		if err == nil {
-			sc, began := next, time.Now()
+			sc := next
+			began := time.Now()
 			next = s.serve(sc, timeout)
 			if s.closed.Load() {
 				return
 			}
-			server, servers = sc.server, s.client.Endpoints()
+			server = sc.server
+			servers = s.client.Endpoints()
 			useful := sc.useful() || time.Since(began) > RequestTimeout
 			if useful {
-				failures, round, sure = 0, nil, true
+				failures = 0
+				round = nil
+				sure = true
 				refusedSince = driver.Instant{}
 				delay.Reset()
 			}
@@ -92,7 +96,8 @@ func (s *Session) reconnectLoop() {
 		foreign, _ := errors.AsType[foreignError](err)
 		round = append(round, attempt{server: server, origin: foreign.origin, err: err})
 		if s.client.followReplacement(round) {
-			sure, round = true, nil
+			sure = true
+			round = nil
 			continue
 		}
 		server = server.nextIn(servers)
@@ -102,7 +107,8 @@ func (s *Session) reconnectLoop() {
 		failures++
 		if len(round) >= n {
 			s.backOff(delay.Next(), sure)
-			sure, round = true, nil
+			sure = true
+			round = nil
 		}
 	}
 }
@@ -127,7 +133,8 @@ func (s *Session) backOff(delay time.Duration, sure bool) {
 		if sure {
 			s.failed = s.round
 		}
-		s.backingOff, s.round = true, s.round+1
+		s.backingOff = true
+		s.round = s.round + 1
 	})
 	defer s.set(func() { s.backingOff = false })
 	pause := time.NewTimer(minReconnectDelay + backoff.Jitter(minReconnectDelay))

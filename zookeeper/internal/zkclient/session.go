@@ -129,11 +129,15 @@ func (s *Session) awaitConn(ctx context.Context, policy waitPolicy) (*serverConn
 	var cancel context.CancelFunc
 	for {
 		s.mu.Lock()
-		sc, cause, err, changed := s.conn, s.cause, s.lastErr, s.changed
+		sc := s.conn
+		cause := s.cause
+		err := s.lastErr
+		changed := s.changed
 		if until == 0 {
 			until = s.round
 		}
-		failed, backingOff := s.failed >= until, s.backingOff
+		failed := s.failed >= until
+		backingOff := s.backingOff
 		s.mu.Unlock()
 		var recovered <-chan struct{}
 		switch {

@@ -19,15 +19,22 @@ const minStall = time.Second
 // looks for one while an answer is later than replyTimeout, or the server's name no longer resolves to
 // its address.
 func (s *Session) serve(sc *serverConn, replyTimeout time.Duration) *serverConn {
-	s.set(func() { s.conn, s.lastErr = sc, nil })
+	s.set(func() {
+		s.conn = sc
+		s.lastErr = nil
+	})
 	s.client.ensemble.checkReachable()
 	defer func() {
-		s.set(func() { s.conn, s.lastErr = nil, ErrBroken })
+		s.set(func() {
+			s.conn = nil
+			s.lastErr = ErrBroken
+		})
 		sc.fail(ErrBroken)
 	}()
 	look := time.NewTicker(max(replyTimeout/4, 10*time.Millisecond))
 	defer look.Stop()
-	delay, moveAt := backoff.Exponential{Min: 2 * minReconnectDelay, Max: RequestTimeout}, driver.Now()
+	delay := backoff.Exponential{Min: 2 * minReconnectDelay, Max: RequestTimeout}
+	moveAt := driver.Now()
 	for other, failures := sc.server, 0; ; {
 		select {
 		case <-sc.ctx.Done():
@@ -36,7 +43,8 @@ func (s *Session) serve(sc *serverConn, replyTimeout time.Duration) *serverConn 
 		}
 		s.client.ensemble.checkReachable()
 		replyTimeout = max(replyTimeout, s.replyTimeout(0))
-		servers, oldest := s.client.Endpoints(), sc.oldest()
+		servers := s.client.Endpoints()
+		oldest := sc.oldest()
 		late := func(d time.Duration) bool {
 			return !oldest.IsZero() && sc.oldest() == oldest && oldest.Add(d).Reached(driver.Now())
 		}
@@ -78,7 +86,9 @@ func (s *Session) serve(sc *serverConn, replyTimeout time.Duration) *serverConn 
 // stalled returns nil unless the server has owed an answer, and sent nothing, for too long. The
 // channel is closed when it sends something.
 func (sc *serverConn) stalled() <-chan struct{} {
-	oldest, now, maxSilence := sc.oldest(), driver.Now(), max(sc.session.replyTimeout(0), minStall)
+	oldest := sc.oldest()
+	now := driver.Now()
+	maxSilence := max(sc.session.replyTimeout(0), minStall)
 	if oldest.IsZero() || now.Sub(oldest) < maxSilence {
 		return nil
 	}
