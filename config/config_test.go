@@ -16,7 +16,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/memstore"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	_ "github.com/interlock-go/lock/memory"
 )

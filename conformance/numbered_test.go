@@ -7,8 +7,8 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 )
 
 // numbered is a store in memory whose semaphores are numbered locks with the flaw.

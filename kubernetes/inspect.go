@@ -9,7 +9,7 @@ import (
 
 	coordination "k8s.io/api/coordination/v1"
 
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 const pageSize = 500

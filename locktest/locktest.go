@@ -29,7 +29,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/memstore"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 )
 
 // T is the part of [testing.TB] that this package uses.

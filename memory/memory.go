@@ -34,7 +34,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/memstore"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 )
 
 // Store is a set of locks. The zero value is ready. Several Lockers may use one Store, from many

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/memstore"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 )
 
 func init() { driver.Register(open, "memory") }

@@ -15,8 +15,8 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
-	"github.com/interlock-go/lock/internal/storekit/leasetable"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/stores/leasetable"
 )
 
 func init() { driver.Register(openTable, "mysql+table", "mysqls+table", "mariadb+table") }

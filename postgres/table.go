@@ -10,7 +10,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
-	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/stores/leasetable"
 	"github.com/interlock-go/lock/postgres/internal/pgtable"
 	"github.com/interlock-go/lock/sqltable"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // acquireScript takes an exclusive lock if it is free or its key already contains the claim's ID, so

@@ -3,7 +3,7 @@ package redis
 import (
 	"sync/atomic"
 
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // claimState is the Data of a claim.

@@ -17,7 +17,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/fence/redisfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 

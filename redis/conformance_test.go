@@ -12,7 +12,7 @@ import (
 	"github.com/interlock-go/lock/conformance"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 func TestConformance(t *testing.T) { runConformance(t, conformance.Subject{}, "") }

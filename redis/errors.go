@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 var errShortReply = fmt.Errorf("%w: incomplete reply from the server", driver.ErrUnavailable)

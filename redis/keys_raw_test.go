@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 var rawNames = []string{"n", "n:queue", "n:holders", "n:void", "token", "a b%", "{n}", "a{b}c", "a{", "a}", "{}", "a{}{b}", "*[\\", "\x00\xff"}

@@ -57,8 +57,8 @@ import (
 	"github.com/interlock-go/lock/internal/base/detail"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/warmup"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/redis/internal/transport"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/clock"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // releaseScript offers the lock to the next waiter or deletes it, but only if its key contains the

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // renewScript renews each lock whose key contains the claim's ID. It never shortens a TTL, because a

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // sharedKeys returns the keys of the scripts in scripts_shared.go, with room for their arguments.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // counters names the keys of the counters from which acquireScript draws fencing tokens. A single

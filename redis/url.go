@@ -8,8 +8,8 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/redis/internal/transport"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // Each operation on a record reads all servers, takes the greatest record, and writes its result

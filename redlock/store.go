@@ -11,8 +11,8 @@ import (
 	"github.com/interlock-go/lock/internal/base/workerpool"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/redlock/internal/voters"
 )
 

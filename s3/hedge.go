@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/base/rtt"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"unicode"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 const (

@@ -22,8 +22,8 @@ import (
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 	"github.com/interlock-go/lock/internal/storekit/httpconn"
-	"github.com/interlock-go/lock/internal/storekit/lease"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // maxRecordSize has room for 1,000 holders with the longest owners.

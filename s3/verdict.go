@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // verdictLifetime is how long the bucket remembers that its server has passed the race.

@@ -44,7 +44,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit"
-	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/stores/leasetable"
 )
 
 // Dialect names a database.

@@ -17,7 +17,7 @@ import (
 	"github.com/interlock-go/lock/internal/base/backoff"
 	"github.com/interlock-go/lock/internal/base/fencewrite"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // go-redis sends a command again when no answer comes, though Redis may have run it. A script must

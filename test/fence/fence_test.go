@@ -23,7 +23,7 @@ import (
 	"github.com/interlock-go/lock/fence"
 	"github.com/interlock-go/lock/fence/pgxfence"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/memstore"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 

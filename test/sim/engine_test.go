@@ -15,7 +15,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/harness/torture"
-	"github.com/interlock-go/lock/internal/memstore"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 )
 
 // world is a store behind a bad network, from a seed: requests and answers are

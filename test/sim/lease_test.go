@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 

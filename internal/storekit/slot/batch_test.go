@@ -10,8 +10,8 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ulid"
-	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 )
 
 // countingStore counts its calls, and fails the test for one that package lock would not make.

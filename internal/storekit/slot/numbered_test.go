@@ -12,8 +12,8 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/memstore"
 	"github.com/interlock-go/lock/internal/storekit/slot"
+	"github.com/interlock-go/lock/internal/stores/memstore"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // LiveEntries describes the entries of a lease record that have not expired. The store

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/internal/storekit/errclass"
-	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/stores/leasetable"
 )
 
 // ThisDatabase is an SQL expression for the oid of the connection's database.

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/stores/leasetable"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 	"github.com/interlock-go/lock/postgres/internal/pgerr"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/urltypo"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/storekit/leasetable"
+	"github.com/interlock-go/lock/internal/stores/leasetable"
 	"github.com/interlock-go/lock/postgres/internal/pgerr"
 	"github.com/interlock-go/lock/postgres/internal/pgurl"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // What replica y says of itself. The master has the ID a, and has replaced the one with the ID old.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // InfoOf returns the answer of the server at addr to INFO replication. It obeys ctx.

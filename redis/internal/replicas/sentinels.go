@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // briefTimeout is how long a Sentinel is waited for if a probe can stand in, or if it has already let a

@@ -9,7 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/hangup"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/redis/internal/replicas"
 )
 

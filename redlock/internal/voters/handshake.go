@@ -14,7 +14,7 @@ import (
 	"crypto/rand"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/redisconn"
+	"github.com/interlock-go/lock/internal/stores/redisconn"
 )
 
 // ErrReplica is temporary, since a switchover passes through it. Only Open refuses a replica.

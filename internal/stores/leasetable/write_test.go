@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 	"github.com/interlock-go/lock/internal/testrig/virtualtime"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 var (

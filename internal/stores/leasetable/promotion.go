@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // A promoted standby that lagged lacks the last grants and renewals, and so gives those locks to others

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // borrowWait limits how long a statement waits for the application's pool before it also accepts

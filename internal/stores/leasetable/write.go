@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // The limits of a statement that updates several rows. They keep it below 999 parameters

@@ -7,7 +7,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/storekit/connpool"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 const (

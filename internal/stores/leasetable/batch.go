@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock"
-	"github.com/interlock-go/lock/internal/storekit/lease"
+	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
 // This file updates several rows of MySQL or SQLite in one commit, since a disk may flush only 100
