@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/interlock-go/lock/internal/base/percent"
+	"github.com/interlock-go/lock/internal/base/escape"
 	"github.com/interlock-go/lock/internal/base/urltypo"
 )
 
@@ -46,8 +46,8 @@ func escapeURL(url string) string {
 func escapeDSNLogin(login string) string {
 	parts := strings.SplitN(login, ":", 2)
 	for i, part := range parts {
-		if _, ok := percent.Decode(part); !ok || !validUserinfo(part) {
-			parts[i] = percent.Encode(part, "")
+		if _, ok := escape.DecodePercent(part); !ok || !validUserinfo(part) {
+			parts[i] = escape.Percent(part, "")
 		}
 	}
 	return strings.Join(parts, ":")
@@ -96,7 +96,7 @@ func escapeLogin(scheme, address string) string {
 	if isRedlock(scheme) && strings.Contains(login, ",") || hasLoginForEach(address) {
 		marks += "@[]"
 	}
-	return percent.Encode(login, marks) + address[at:]
+	return escape.Percent(login, marks) + address[at:]
 }
 
 // hasLoginForEach reports whether address reads as several hosts, each with its own login.

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/interlock-go/lock/internal/base/percent"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 // login is what stands before an '@', decoded.
@@ -81,8 +81,8 @@ func parseLogin(userinfo string) (login, error) {
 		return login{}, errors.New("the user name or the password is a placeholder: replace it, or percent-encode it if it is meant")
 	}
 	user, password, hasPassword := strings.Cut(userinfo, ":")
-	user, okUser := percent.Decode(user)
-	password, okPassword := percent.Decode(password)
+	user, okUser := escape.DecodePercent(user)
+	password, okPassword := escape.DecodePercent(password)
 	if !okUser || !okPassword {
 		return login{}, errors.New("the user name or the password has invalid percent-encoding: write '%' as %25")
 	}
@@ -91,7 +91,7 @@ func parseLogin(userinfo string) (login, error) {
 
 // prefix returns what a printed URL has before the host, without the password.
 func (l login) prefix() string {
-	user := percent.Encode(l.user, "-._~!$&'()*+;=")
+	user := escape.Percent(l.user, "-._~!$&'()*+;=")
 	switch {
 	case l.hasPassword:
 		return user + ":" + redacted + "@"

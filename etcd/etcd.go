@@ -44,9 +44,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
+	"github.com/interlock-go/lock/internal/base/escape"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
-	"github.com/interlock-go/lock/internal/storekit/keyescape"
 )
 
 // Options are the settings for [New]. The zero value is ready to use.
@@ -76,7 +76,7 @@ func (o *Options) check() error {
 	if len(o.Prefix) > maxPrefixLen {
 		return detail.Errorf(lock.ErrInvalid, "prefix of %d bytes exceeds the maximum of %d", len(o.Prefix), maxPrefixLen)
 	}
-	if i := keyescape.IndexEncoded(o.Prefix); i >= 0 {
+	if i := escape.IndexEncoded(o.Prefix); i >= 0 {
 		return detail.Errorf(lock.ErrInvalid, "invalid character %q in prefix; use letters, digits and -_.:@+=,/", o.Prefix[i:i+1])
 	}
 	return nil

@@ -15,9 +15,9 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/etcd/internal/transport"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
-	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
 type store struct {
@@ -36,8 +36,8 @@ type store struct {
 	beginClose context.CancelFunc
 	life       context.Context // ends with the store
 	end        context.CancelFunc
-	ending     taskgroup.Group // revocations, for which Close waits first
-	bg         taskgroup.Group
+	ending     tasks.Group // revocations, for which Close waits first
+	bg         tasks.Group
 }
 
 var (

@@ -8,7 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/interlock-go/lock/internal/base/percent"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 // Labels and annotations of a Lease: see docs/internals/format.md.
@@ -24,7 +24,7 @@ var notInName = regexp.MustCompile(`[^a-z0-9]+`)
 
 // leaseName makes a key a valid name. The readable part is for people; the hash tells keys apart.
 func leaseName(key string) string {
-	readable, _ := percent.Decode(key)
+	readable, _ := escape.DecodePercent(key)
 	readable = notInName.ReplaceAllString(strings.ToLower(readable), "-")
 	readable = strings.Trim(readable[:min(len(readable), 60)], "-")
 	return strings.TrimPrefix(readable+"-"+hash(key), "-")

@@ -6,7 +6,6 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/base/outlive"
 )
 
 const (
@@ -23,7 +22,7 @@ func (c *collection) withGrace[T any](ctx context.Context, command func(context.
 		return command(ctx)
 	}
 	return await.Call(ctx, func() (T, error) {
-		longer, finish := outlive.During(ctx, c.waitWhileSilent)
+		longer, finish := await.OutliveDuring(ctx, c.waitWhileSilent)
 		defer finish()
 		longer, cancel := context.WithDeadline(longer, deadline.Add(commandGrace))
 		defer cancel()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/redlock/internal/voters"
 )
@@ -14,7 +14,7 @@ import (
 // offlineClaim returns a claim on a store that sends nothing. The test records the servers' answers.
 func offlineClaim(t *testing.T, servers int) (*store, *claimState) {
 	s := &store{quorum: servers/2 + 1, clocks: new(voters.Clocks), life: t.Context()}
-	s.workers = workerpool.New(s.life, func(job func()) { job() })
+	s.workers = tasks.NewPool(s.life, func(job func()) { job() })
 	s.sweepDeadline = &sharedDeadline{life: s.life, after: time.Second}
 	for i := range servers {
 		n := &node{st: s, i: i}

@@ -46,7 +46,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit"
 	"github.com/interlock-go/lock/internal/storekit/connhint"
@@ -189,7 +189,7 @@ func newStore(ctx context.Context, clients []*goredis.Client, o Options) (*store
 	st.keyspace = keyspace
 	st.counter = lockKeys{lock: keyspace.Internal() + counterKey}
 	st.life, st.stop = context.WithCancel(context.Background())
-	st.workers = workerpool.New(st.life, func(job func()) { job() })
+	st.workers = tasks.NewPool(st.life, func(job func()) { job() })
 	st.sweepDeadline = &sharedDeadline{life: st.life, after: max(minorityWait, o.NodeTimeout/4)}
 	st.servers = voters.NewGroup(clients, voters.Config{
 		MarkKey: keyspace.Internal() + markKey, MaxTTL: o.MaxTTL, Timeout: o.NodeTimeout,

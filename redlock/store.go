@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/checkup"
 	"github.com/interlock-go/lock/internal/storekit/slot"
@@ -38,7 +38,7 @@ type store struct {
 
 	life          context.Context
 	stop          context.CancelFunc
-	workers       *workerpool.Pool[func()]
+	workers       *tasks.Pool[func()]
 	sweepDeadline *sharedDeadline // Contexts for a sweeper's first attempt
 }
 

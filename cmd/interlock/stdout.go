@@ -9,8 +9,7 @@ import (
 
 	"github.com/interlock-go/lock/cmd/interlock/internal/report"
 	"github.com/interlock-go/lock/internal/base/await"
-	"github.com/interlock-go/lock/internal/base/outlive"
-	"github.com/interlock-go/lock/internal/base/printable"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 var errStuckReader = errors.New("standard output is not being read")
@@ -27,7 +26,7 @@ func (s *stdout) Write(p []byte) (int, error) {
 	if s.stuck.Load() {
 		return 0, errStuckReader
 	}
-	ctx, cancel := outlive.By(s.signaled, report.StallTimeout)
+	ctx, cancel := await.OutliveBy(s.signaled, report.StallTimeout)
 	defer cancel()
 	if err := writeStdout(ctx, string(p)); err != nil {
 		s.stuck.Store(ctx.Err() != nil)
@@ -39,7 +38,7 @@ func (s *stdout) Write(p []byte) (int, error) {
 // writeStdout returns when text is written, or ctx has ended.
 func writeStdout(ctx context.Context, text string) error {
 	err := await.Err(ctx, func() error {
-		_, err := io.WriteString(os.Stdout, printable.Text(text))
+		_, err := io.WriteString(os.Stdout, escape.TerminalText(text))
 		return err
 	})
 	if err != nil && ctx.Err() != nil {

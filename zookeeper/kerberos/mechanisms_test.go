@@ -16,9 +16,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/conformance"
+	"github.com/interlock-go/lock/internal/base/escape"
 	"github.com/interlock-go/lock/internal/harness/faultproxy"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/internal/storekit/keyescape"
 	"github.com/interlock-go/lock/zookeeper"
 	"github.com/interlock-go/lock/zookeeper/internal/zkclient"
 )
@@ -97,7 +97,7 @@ func (z secured) queue(ctx context.Context, name string, deleteFirst bool) ([]st
 		return nil, err
 	}
 	defer s.End()
-	parent := "/interlock/" + keyescape.Segment(name) + "~"
+	parent := "/interlock/" + escape.KeySegment(name) + "~"
 	nodes, err := s.Children(ctx, parent)
 	if deleteFirst && len(nodes) > 0 {
 		sequence := func(node string) string { return node[strings.LastIndexByte(node, '~'):] }

@@ -28,10 +28,9 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/clusterpin"
-	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
 // Client sends requests to the pinned cluster. It is safe for concurrent use.
@@ -51,8 +50,8 @@ type Client struct {
 
 	life    context.Context // canceled by Close
 	end     context.CancelFunc
-	bg      taskgroup.Group
-	senders *workerpool.Pool[func()]
+	bg      tasks.Group
+	senders *tasks.Pool[func()]
 }
 
 // Dial connects to the cluster to which most endpoints belong. It uses only the endpoints, the TLS

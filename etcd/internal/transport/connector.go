@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/interlock-go/lock/internal/base/backoff"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/storekit/clusterpin"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 )
 
 // connector keeps a connection to each endpoint of a URL, and uses it only once its server has
@@ -35,7 +35,7 @@ type connector struct {
 
 	life context.Context
 	end  context.CancelFunc
-	bg   taskgroup.Group
+	bg   tasks.Group
 
 	mu       sync.Mutex
 	routes   []*route

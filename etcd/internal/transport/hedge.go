@@ -8,7 +8,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/rtt"
-	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/base/tasks"
 )
 
 const (
@@ -42,8 +42,8 @@ func (r *Request) Unread() bool { return r.unread.Load() > 0 }
 
 // newSenders returns the goroutines for the copies of requests. A new one would have to grow its
 // stack for gRPC, which costs a tenth of a request's time in the client.
-func newSenders(life context.Context) *workerpool.Pool[func()] {
-	return workerpool.New(life, func(send func()) { send() })
+func newSenders(life context.Context) *tasks.Pool[func()] {
+	return tasks.NewPool(life, func(send func()) { send() })
 }
 
 // hedge sends a request, and another copy of it whenever the answer is late: a frozen

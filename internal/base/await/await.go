@@ -1,5 +1,6 @@
-// Package await calls functions that may ignore their context, such as a user's callbacks
-// and clients.
+// Package await lets a caller stop waiting while its work goes on: a function that may ignore its
+// context, such as a user's callback or client, or a request that must not be cut off, which would close
+// its connection or leave its outcome unknown.
 package await
 
 import "context"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/interlock-go/lock/internal/base/outlive"
+	"github.com/interlock-go/lock/internal/base/await"
 )
 
 // ErrUnconfirmed is fence.ErrUnconfirmed.
@@ -20,7 +20,7 @@ type SeveralTokensKey struct{}
 // Outlast returns a Context that ends 5 s after ctx. Send a write with it. If a write ended
 // with the lock, its holder would not learn whether it was carried out.
 func Outlast(ctx context.Context) (context.Context, context.CancelFunc) {
-	return outlive.By(ctx, 5*time.Second)
+	return await.OutliveBy(ctx, 5*time.Second)
 }
 
 // Unconfirmed wraps the error of a write to which no answer came.

@@ -16,7 +16,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/interlock-go/lock/internal/base/percent"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 // Error is a typo: a character that is probably not meant.
@@ -37,7 +37,7 @@ func (e *Error) Quoted() string {
 }
 
 // Encoded returns the spelling of e.Char that says it is meant.
-func (e *Error) Encoded() string { return percent.Encode(e.Char, "") }
+func (e *Error) Encoded() string { return escape.Percent(e.Char, "") }
 
 // KeepLocks returns the remedy for a URL that is refused, but that earlier versions have accepted.
 func KeepLocks(how string) string {
@@ -65,7 +65,7 @@ func (e *Error) Error() string {
 	case e.Char == "%": // it was decoded
 		how = `write the two letters after each "%" in lower case`
 	case e.Text != "" && !strings.HasSuffix(e.Text, cutShort):
-		how = fmt.Sprintf("write %q as %s", e.Text, percent.Encode(e.Text, "=_-.()"))
+		how = fmt.Sprintf("write %q as %s", e.Text, escape.Percent(e.Text, "=_-.()"))
 	}
 	return what + ", so it would select other locks than intended: correct it; " + KeepLocks(how)
 }
@@ -104,7 +104,7 @@ func InParameter(name, value string) *Error {
 
 // BeforeEncoding is InParameter for a text that will be percent-encoded, and become part of the value.
 func BeforeEncoding(name, text string) *Error {
-	decoded, _ := percent.Decode(text)
+	decoded, _ := escape.DecodePercent(text)
 	switch {
 	case !selectsLocks(name):
 		return nil
@@ -134,7 +134,7 @@ var (
 func findVariable(s string) *Error {
 	const kind = "an unreplaced variable"
 	if found := windowsVariable.FindString(s); found != "" {
-		if decoded, ok := percent.Decode(s); !ok || !utf8.ValidString(decoded) {
+		if decoded, ok := escape.DecodePercent(s); !ok || !utf8.ValidString(decoded) {
 			return &Error{Kind: kind, Char: "%", Text: found, undecodable: !ok}
 		}
 	}

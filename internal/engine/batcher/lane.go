@@ -11,7 +11,7 @@ import (
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/ctxvalues"
 	"github.com/interlock-go/lock/internal/base/rtt"
-	"github.com/interlock-go/lock/internal/base/workerpool"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/contract"
 )
 
@@ -42,7 +42,7 @@ type lane struct {
 	slowAge   time.Duration      // slowCallAge or singleCallSlowAge
 	orphan    func(owner any)
 	life      context.Context
-	workers   *workerpool.Pool[*call]
+	workers   *tasks.Pool[*call]
 	maxInline int64        // the maximum number of concurrent inline calls
 	inline    atomic.Int64 // the number of inline calls in flight
 	busy      atomic.Bool  // shared calls are under way: joining the next is cheaper than a call alone
@@ -75,7 +75,7 @@ func newLane(life context.Context, store driver.Store, t driver.Traits, limit Li
 		dones:   sync.Pool{New: func() any { return make(chan error, 1) }},
 	}
 	b.rtt.PeakDecay = 2
-	b.workers = workerpool.New(life, b.work)
+	b.workers = tasks.NewPool(life, b.work)
 	if t.Prompt {
 		b.maxInline = int64(limit.Calls)
 	}

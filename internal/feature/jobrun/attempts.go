@@ -9,7 +9,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/outlive"
+	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/engine/settings"
 	"github.com/interlock-go/lock/internal/feature/private"
 )
@@ -142,7 +142,7 @@ func (a *Attempt) Uncount(ctx context.Context) {
 	if !a.Counted || errors.Is(a.Held[0].Err(), lock.ErrLost) {
 		return
 	}
-	ctx, cancel := outlive.By(ctx, shutdownTimeout)
+	ctx, cancel := await.OutliveBy(ctx, shutdownTimeout)
 	defer cancel()
 	if removeAttempts(ctx, a.job.Locker, a.job.Name) == nil && a.countOf(a.earlier) > 0 {
 		_ = raiseAttempts(ctx, a.job.Locker, a.job.Name, a.earlier) // else the count begins again

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/interlock-go/lock/internal/base/outlive"
+	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
@@ -72,7 +72,7 @@ func (m *Monitor) Doubt(err error) error { return errclass.Doubt(m.dialer, err) 
 // reply. Do may return long after ctx has ended, so call it on a goroutine of its own.
 func (m *Monitor) Do[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
 	c := &call{monitor: m, caller: ctx, servedBefore: m.served.Load(), sent: time.Now()}
-	detached, cancel := outlive.During(ctx, c.awaitLateReply)
+	detached, cancel := await.OutliveDuring(ctx, c.awaitLateReply)
 	defer cancel()
 	result, err := request(httptrace.WithClientTrace(detached, &httptrace.ClientTrace{
 		GetConn: func(string) {

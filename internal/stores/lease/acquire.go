@@ -7,7 +7,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/storekit/keyescape"
+	"github.com/interlock-go/lock/internal/base/escape"
 	"github.com/interlock-go/lock/internal/storekit/slot"
 )
 
@@ -23,7 +23,7 @@ func (e *edit) acquire(c *driver.Claim) driver.Answer {
 		}
 		e.Holders, e.changed = slices.Delete(e.Holders, i, i+1), true
 	}
-	entry := Entry{ID: c.ID, Owner: keyescape.Path(c.Owner), Others: c.Others}
+	entry := Entry{ID: c.ID, Owner: escape.KeyPath(c.Owner), Others: c.Others}
 	place := indexOf(e.Waiters, c.ID)
 	admitted, further := e.admitted(c.Others)
 	mayQueue := c.Queue && len(e.Waiters) < MaxWaiters

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/outlive"
+	"github.com/interlock-go/lock/internal/base/await"
 )
 
 // Inspect, List, Revoke, tickets and the records of jobs get a user's ctx. Clients close a
@@ -84,7 +84,7 @@ func (s *Store) outlive(ctx context.Context, f func(longer context.Context, free
 	if ctx.Err() != nil {
 		return
 	}
-	longer, cancel := outlive.By(ctx, callerGrace)
+	longer, cancel := await.OutliveBy(ctx, callerGrace)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
 	if deadline, ok := ctx.Deadline(); ok {

@@ -7,8 +7,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/percent"
-	"github.com/interlock-go/lock/internal/storekit/keyescape"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 const defaultPrefix = "interlock"
@@ -27,7 +26,7 @@ func CheckPrefix(prefix string) error {
 // Key returns the key of a lock: printable ASCII, at most 1,921 bytes. The key of a name's
 // beginning is the beginning of its key.
 func Key(prefix, name string) string {
-	return keyescape.Segment(cmp.Or(prefix, defaultPrefix)) + "/" + keyescape.Path(name)
+	return escape.KeySegment(cmp.Or(prefix, defaultPrefix)) + "/" + escape.KeyPath(name)
 }
 
 // SuccessKey returns the key of a job's record, at most 1,929 bytes. No encoded prefix has a
@@ -57,5 +56,5 @@ func (c *Config) StoredPrefix(prefix string) string {
 
 func nameOf(key string) (string, bool) {
 	_, name, _ := strings.Cut(key, "/")
-	return percent.Decode(name)
+	return escape.DecodePercent(name)
 }

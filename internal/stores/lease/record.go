@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/percent"
+	"github.com/interlock-go/lock/internal/base/escape"
 	"github.com/interlock-go/lock/internal/storekit"
 )
 
@@ -164,7 +164,7 @@ func indexOf(entries []Entry, id string) int {
 }
 
 func (e *Entry) owner() string {
-	owner, _ := percent.Decode(e.Owner)
+	owner, _ := escape.DecodePercent(e.Owner)
 	return owner
 }
 

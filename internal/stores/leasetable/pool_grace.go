@@ -3,8 +3,8 @@ package leasetable
 import (
 	"context"
 
+	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/base/outlive"
 )
 
 // graceConn is a connection of the store's own, whose statements outlive their ctx. Drivers close a
@@ -19,7 +19,7 @@ type graceConn struct {
 // run calls statement with a context that only the pool ends, and only after ctx has ended.
 func (c graceConn) run(ctx context.Context, statement func(context.Context) error) error {
 	abandoned := make(chan struct{})
-	detached, finish := outlive.Context(ctx, func(running context.Context, cancel context.CancelFunc) {
+	detached, finish := await.Outlive(ctx, func(running context.Context, cancel context.CancelFunc) {
 		defer close(abandoned)
 		if wait := c.pool.answerTimeout(); wait > pingTimeout && !backoff.Sleep(running, wait) {
 			return // a slow server has answered after all, and is spared a login

@@ -6,8 +6,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/detail"
-	"github.com/interlock-go/lock/internal/base/percent"
-	"github.com/interlock-go/lock/internal/storekit/keyescape"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 // DefaultPrefix is the start of keys and channels if the user sets none.
@@ -48,7 +47,7 @@ func (k Keys) Record() string { return k.Base() + ":record" }
 
 // KeysOf returns the keys of a name. They share the memory of one string.
 func KeysOf(prefix, name string) Keys {
-	all := prefix + "{" + keyescape.Path(name) + "}" + waitersSuffix
+	all := prefix + "{" + escape.KeyPath(name) + "}" + waitersSuffix
 	n := len(all) - len(waitersSuffix)
 	return Keys{all[:n], all[:n+len(queueSuffix)], all}
 }
@@ -129,7 +128,7 @@ func (ks Keyspace) name(key string) (string, bool) {
 	if ks.Raw {
 		return name, name != "" && ks.CheckName(name) == nil
 	}
-	return percent.Decode(strings.TrimSuffix(strings.TrimPrefix(name, "{"), "}"))
+	return escape.DecodePercent(strings.TrimSuffix(strings.TrimPrefix(name, "{"), "}"))
 }
 
 // pattern returns the SCAN pattern for the locks whose names begin with start.
@@ -138,5 +137,5 @@ func (ks Keyspace) pattern(start string) string {
 	if ks.Raw {
 		return quote(ks.Prefix+start) + "*"
 	}
-	return quote(ks.Prefix) + "{" + keyescape.Path(start) + "*}"
+	return quote(ks.Prefix) + "{" + escape.KeyPath(start) + "*}"
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
-	"github.com/interlock-go/lock/internal/storekit/taskgroup"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 	"github.com/interlock-go/lock/postgres/internal/pgerr"
 	"github.com/interlock-go/lock/postgres/internal/pgkeys"
@@ -32,12 +32,12 @@ type Inspector struct {
 	connector *pgconnect.Connector
 	reader    reader
 	life      context.Context
-	bg        *taskgroup.Group
+	bg        *tasks.Group
 }
 
 // New returns an Inspector for the locks under prefix. When life ends, goroutines of bg close its
 // connections.
-func New(life context.Context, bg *taskgroup.Group, connector *pgconnect.Connector, prefix string) *Inspector {
+func New(life context.Context, bg *tasks.Group, connector *pgconnect.Connector, prefix string) *Inspector {
 	return &Inspector{prefix: prefix, connector: connector, reader: reader{turns: make(chan struct{}, maxReaders)}, life: life, bg: bg}
 }
 

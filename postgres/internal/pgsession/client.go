@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/taskgroup"
+	"github.com/interlock-go/lock/internal/base/tasks"
 	"github.com/interlock-go/lock/postgres/internal/pgconnect"
 	"github.com/interlock-go/lock/postgres/internal/pgerr"
 )
@@ -24,7 +24,7 @@ type Client struct {
 	resolving      atomic.Bool // watchForPromotion is looking up the hosts
 	poolerVerified atomic.Bool // the pooler, if there is one, was found to keep a session for each client
 	life           context.Context
-	bg             taskgroup.Group
+	bg             tasks.Group
 
 	mu       sync.Mutex
 	sessions []*Session // those that have not ended

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/interlock-go/lock/internal/base/printable"
+	"github.com/interlock-go/lock/internal/base/escape"
 )
 
 const (
@@ -29,14 +29,14 @@ var background io.Writer = stream{}
 type stream struct{ wait time.Duration }
 
 func (s stream) Write(text []byte) (int, error) {
-	backlog.add(printable.Text(string(text)))
+	backlog.add(escape.TerminalText(string(text)))
 	backlog.flush(s.wait)
 	return len(text), nil
 }
 
 // Progress replaces the current line of a terminal.
 func Progress(text string) {
-	backlog.add("\r\x1b[K" + printable.Line(text))
+	backlog.add("\r\x1b[K" + escape.TerminalLine(text))
 	backlog.flush(orderTimeout)
 }
 

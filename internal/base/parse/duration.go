@@ -1,5 +1,4 @@
-// Package duration reads the durations that people write in flags, URLs and config files.
-package duration
+package parse
 
 import (
 	"math"
@@ -25,9 +24,9 @@ var units = []struct {
 	{"w week weeks", "h", 7 * 24},
 }
 
-// Parse accepts what time.ParseDuration does. A duration without a sign may also have days of
+// Duration accepts what time.ParseDuration does. A duration without a sign may also have days of
 // 24 hours, weeks, spaces and units in words, as in 1.5d or "1 hour 30 min".
-func Parse(text string) (_ time.Duration, ok bool) {
+func Duration(text string) (_ time.Duration, ok bool) {
 	text = strings.TrimSpace(text)
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, true

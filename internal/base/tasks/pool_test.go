@@ -1,4 +1,4 @@
-package workerpool
+package tasks
 
 import (
 	"sync/atomic"
@@ -12,7 +12,7 @@ import (
 func TestJobsNeverQueueAndIdleWorkersAreBounded(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var started atomic.Int32
-		p := New(t.Context(), func(finish chan struct{}) { started.Add(1); <-finish })
+		p := NewPool(t.Context(), func(finish chan struct{}) { started.Add(1); <-finish })
 		for range 2 {
 			finish := make(chan struct{})
 			for range 100 {

@@ -1,5 +1,5 @@
-// Package taskgroup runs a backend's background work, such as renewals and cleanup.
-package taskgroup
+// Package tasks runs work in the background, such as renewals and cleanup.
+package tasks
 
 import "sync"
 

@@ -1,4 +1,4 @@
-package taskgroup
+package tasks
 
 import (
 	"sync"

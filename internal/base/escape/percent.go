@@ -1,15 +1,16 @@
-// Package percent encodes text for URLs and keys. Package url cannot choose the bytes that stay.
-package percent
+// Package escape makes text fit for URLs, for a store's keys, and for a terminal. Different names have
+// different keys. Package url would not do, since it cannot choose the bytes that stay.
+package escape
 
 import (
 	"net/url"
 	"strings"
 )
 
-// Encode replaces each byte of s, except letters, digits and marks, by a percent sign and
+// Percent replaces each byte of s, except letters, digits and marks, by a percent sign and
 // two hexadecimal digits. Different strings have different encodings. It does not
 // allocate if there is nothing to encode.
-func Encode(s, marks string) string {
+func Percent(s, marks string) string {
 	const hex = "0123456789ABCDEF"
 	escapes := 0
 	for i := range len(s) {
@@ -31,8 +32,8 @@ func Encode(s, marks string) string {
 	return string(out)
 }
 
-// Decode decodes s once, and reports whether its encoding is valid.
-func Decode(s string) (string, bool) {
+// DecodePercent decodes s once, and reports whether its encoding is valid.
+func DecodePercent(s string) (string, bool) {
 	decoded, err := url.PathUnescape(s)
 	return decoded, err == nil
 }

@@ -1,5 +1,4 @@
-// Package printable makes text from a store safe to show on a terminal.
-package printable
+package escape
 
 import (
 	"fmt"
@@ -8,14 +7,14 @@ import (
 	"unicode/utf8"
 )
 
-// Text escapes the bytes that are not UTF-8, and the characters that control a terminal or the
+// TerminalText escapes the bytes that are not UTF-8, and the characters that control a terminal or the
 // direction of text, except newline and tab. JSON keeps its meaning, since the escapes are JSON's.
-func Text(s string) string { return escape(s, "\n\t") }
+func TerminalText(s string) string { return forTerminal(s, "\n\t") }
 
-// Line is Text that escapes newline and tab too.
-func Line(s string) string { return escape(s, "") }
+// TerminalLine is Text that escapes newline and tab too.
+func TerminalLine(s string) string { return forTerminal(s, "") }
 
-func escape(s, keep string) string {
+func forTerminal(s, keep string) string {
 	var b strings.Builder
 	b.Grow(len(s))
 	for len(s) > 0 {

@@ -1,11 +1,11 @@
-package duration
+package parse
 
 import (
 	"testing"
 	"time"
 )
 
-func TestParse_OneMeaning_Accepted(t *testing.T) {
+func TestDuration_OneMeaning_Accepted(t *testing.T) {
 	const day = 24 * time.Hour
 	for want, texts := range map[time.Duration][]string{
 		0:                {"0", "-0", "0d"},
@@ -19,19 +19,19 @@ func TestParse_OneMeaning_Accepted(t *testing.T) {
 		106751 * day:     {"106751d"},
 	} {
 		for _, text := range texts {
-			if got, ok := Parse(text); !ok || got != want {
+			if got, ok := Duration(text); !ok || got != want {
 				t.Errorf("%q is %v, %t; want %v", text, got, ok, want)
 			}
 		}
 	}
 }
 
-func TestParse_AmbiguousOrTooLong_Refused(t *testing.T) {
+func TestDuration_AmbiguousOrTooLong_Refused(t *testing.T) {
 	for _, text := range []string{
 		"", " ", "30", "1h30", "1 30s", "1M", "1mo", "1y", "d", ".d", "1.2.3d", "1,5h", "1:30", "-1d", "1d-1h", "1e3s",
 		"106752d", "213504d", "106751d1d", "99999999w",
 	} {
-		if got, ok := Parse(text); ok {
+		if got, ok := Duration(text); ok {
 			t.Errorf("%q was read as %v", text, got)
 		}
 	}

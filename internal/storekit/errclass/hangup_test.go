@@ -1,4 +1,4 @@
-package hangup_test
+package errclass_test
 
 import (
 	"fmt"
@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/base/hangup"
+	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
-func TestIs(t *testing.T) {
+func TestIsHangUp(t *testing.T) {
 	reset := os.NewSyscallError("read", syscall.ECONNRESET)
 	for err, want := range map[error]bool{
 		nil:                                  false,
@@ -26,8 +26,8 @@ func TestIs(t *testing.T) {
 		os.NewSyscallError("connect", syscall.ECONNREFUSED):   false,
 		os.NewSyscallError("socket", syscall.EMFILE):          false,
 	} {
-		if got := hangup.Is(err); got != want {
-			t.Errorf("Is(%v) = %v, want %v", err, got, want)
+		if got := errclass.IsHangUp(err); got != want {
+			t.Errorf("IsHangUp(%v) = %v, want %v", err, got, want)
 		}
 	}
 }

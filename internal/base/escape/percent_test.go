@@ -1,4 +1,4 @@
-package percent
+package escape
 
 import "testing"
 
@@ -7,9 +7,9 @@ func FuzzDecode(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if got, ok := Decode(Encode(s, "-_.:+/")); !ok || got != s {
+		if got, ok := DecodePercent(Percent(s, "-_.:+/")); !ok || got != s {
 			t.Errorf("%q came back as %q, %v", s, got, ok)
 		}
-		Decode(s)
+		DecodePercent(s)
 	})
 }

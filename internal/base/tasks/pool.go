@@ -1,6 +1,4 @@
-// Package workerpool reuses goroutines. A new goroutine has to grow its stack first, which
-// is a large part of the cost of a short request.
-package workerpool
+package tasks
 
 import (
 	"context"
@@ -10,7 +8,8 @@ import (
 // maxIdle is how many workers may wait for a job.
 const maxIdle = 16
 
-// Pool runs each job at once, on an idle worker or a new one. It never queues a job.
+// Pool runs each job at once, on an idle worker or a new one. It never queues a job. A new goroutine has
+// to grow its stack first, which is a large part of the cost of a short request.
 type Pool[Job any] struct {
 	done <-chan struct{}
 	run  func(Job)
@@ -18,9 +17,9 @@ type Pool[Job any] struct {
 	idle atomic.Int32
 }
 
-// New returns a Pool that calls run for each job. Idle workers exit when ctx ends; jobs
+// NewPool returns a Pool that calls run for each job. Idle workers exit when ctx ends; jobs
 // still run after that.
-func New[Job any](ctx context.Context, run func(Job)) *Pool[Job] {
+func NewPool[Job any](ctx context.Context, run func(Job)) *Pool[Job] {
 	return &Pool[Job]{done: ctx.Done(), run: run, jobs: make(chan Job)}
 }
 

@@ -1,4 +1,4 @@
-package printable
+package escape
 
 import "testing"
 
@@ -8,11 +8,11 @@ func TestEscape_OnlyControlCharacters(t *testing.T) {
 		"\x1b[2J\r\a\x7f":           `\u001b[2J\u000d\u0007\u007f`,
 		"\u009b\u202e\u2028\x9b":    `\u009b\u202e\u2028\x9b`,
 	} {
-		if got := Text(text + "\t\n"); got != want+"\t\n" {
-			t.Errorf("Text(%q) = %q, want %q", text, got, want)
+		if got := TerminalText(text + "\t\n"); got != want+"\t\n" {
+			t.Errorf("TerminalText(%q) = %q, want %q", text, got, want)
 		}
-		if got := Line(text + "\t\n"); got != want+`\u0009\u000a` {
-			t.Errorf("Line(%q) = %q, want %q", text, got, want)
+		if got := TerminalLine(text + "\t\n"); got != want+`\u0009\u000a` {
+			t.Errorf("TerminalLine(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package outlive
+package await
 
 import (
 	"context"
@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-func TestBy_CallerEnds_EndsThatMuchLater(t *testing.T) {
+func TestOutliveBy_CallerEnds_EndsThatMuchLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type key struct{}
 		caller, leave := context.WithTimeout(context.WithValue(t.Context(), key{}, "value"), time.Minute)
 		defer leave()
 		began := time.Now()
-		longer, cancel := By(caller, time.Second)
+		longer, cancel := OutliveBy(caller, time.Second)
 		defer cancel()
 		<-longer.Done()
 		if took := time.Since(began); took != time.Minute+time.Second || longer.Value(key{}) != "value" {
@@ -22,12 +22,12 @@ func TestBy_CallerEnds_EndsThatMuchLater(t *testing.T) {
 	})
 }
 
-func TestContext_Finish_ReportsWhetherThePolicyRan(t *testing.T) {
+func TestOutlive_Finish_ReportsWhetherThePolicyRan(t *testing.T) {
 	for _, callerEndsFirst := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			caller, leave := context.WithCancel(t.Context())
 			ran := false
-			longer, finish := Context(caller, func(context.Context, context.CancelFunc) { ran = true })
+			longer, finish := Outlive(caller, func(context.Context, context.CancelFunc) { ran = true })
 			if callerEndsFirst {
 				leave()
 			}
