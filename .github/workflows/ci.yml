@@ -87,6 +87,6 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with: {go-version: "1.27"}
-      - run: go test ./... ./cmd/interlock/... ./test/sim ./internal/harness/torture
+      - run: go test ./... ./cmd/interlock/... ./test/simulated/sim ./internal/harness/torture
       - if: runner.os == 'macOS'
         run: make demo quick # the scripts, on bash 3.2 and BSD's tools

@@ -22,8 +22,8 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/kubernetes"
 	"github.com/interlock-go/lock/leader"
-	"github.com/interlock-go/lock/test/catalog"
-	"github.com/interlock-go/lock/test/latency"
+	"github.com/interlock-go/lock/test/internal/catalog"
+	"github.com/interlock-go/lock/test/internal/latency"
 )
 
 // campaign calls lead once it is the leader, and steps down when ctx ends.

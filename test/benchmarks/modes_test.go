@@ -12,8 +12,8 @@ import (
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/lockotel"
 	"github.com/interlock-go/lock/migrate"
-	"github.com/interlock-go/lock/test/catalog"
-	"github.com/interlock-go/lock/test/latency"
+	"github.com/interlock-go/lock/test/internal/catalog"
+	"github.com/interlock-go/lock/test/internal/latency"
 )
 
 // mode is a way to use a store that the manual recommends.

@@ -13,7 +13,7 @@ import (
 	mongooptions "go.mongodb.org/mongo-driver/v2/mongo/options"
 	"go.mongodb.org/mongo-driver/v2/mongo/writeconcern"
 
-	"github.com/interlock-go/lock/test/catalog"
+	"github.com/interlock-go/lock/test/internal/catalog"
 )
 
 var (

@@ -15,7 +15,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
 	"github.com/interlock-go/lock/redis"
-	"github.com/interlock-go/lock/test/roundtrips"
+	"github.com/interlock-go/lock/test/stores/roundtrips"
 )
 
 // BenchmarkOrder measures one caller that locks an article or a cart on Redis, reads and updates the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/test/latency"
+	"github.com/interlock-go/lock/test/internal/latency"
 )
 
 // The round-trip times of the page.

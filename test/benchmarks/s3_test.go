@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"github.com/interlock-go/lock/test/catalog"
+	"github.com/interlock-go/lock/test/internal/catalog"
 )
 
 var (

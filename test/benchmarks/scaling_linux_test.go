@@ -14,7 +14,7 @@ import (
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
-	"github.com/interlock-go/lock/test/catalog"
+	"github.com/interlock-go/lock/test/internal/catalog"
 )
 
 const scaling = "../../docs/internals/growth.md"

@@ -13,7 +13,7 @@ import (
 )
 
 // knownStore describes a store on servers with default settings, for when it cannot be asked: it
-// is not the configured one, or it is down. test/config compares these with the real stores.
+// is not the configured one, or it is down. test/stores/config compares these with the real stores.
 type knownStore struct {
 	schemes        string // the first is the store's name
 	fencing        driver.Fencing

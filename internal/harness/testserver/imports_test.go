@@ -13,7 +13,7 @@ import (
 func TestNotLinkedIn(t *testing.T) {
 	const (
 		here = "github.com/interlock-go/lock/internal/harness/testserver"
-		sim  = "github.com/interlock-go/lock/test/sim"
+		sim  = "github.com/interlock-go/lock/test/simulated/sim"
 	)
 	var others []string
 	for _, p := range goList(t, "./...", "./mysql", "./kubernetes", "./s3", "./mongodb", "./lockotel", "./zookeeper/kerberos", "./cmd/interlock") {

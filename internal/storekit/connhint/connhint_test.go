@@ -10,7 +10,7 @@ import (
 	"github.com/interlock-go/lock/internal/engine/fault"
 )
 
-// The texts are from real clients. test/urls provokes the mistakes that take no time.
+// The texts are from real clients. test/stores/urls provokes the mistakes that take no time.
 func TestForURL_AddsOnlyARemedyThatFits(t *testing.T) {
 	for _, c := range []struct{ scheme, text, want string }{
 		{"redis", "i/o timeout", "read_timeout"},

@@ -69,7 +69,7 @@ func waitsWithoutDeadline(t *testing.T, tree fs.FS) (found []token.Position) {
 	packages, lines := map[string][]*function{}, map[string][]string{}
 	OK(t, fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
-		case err == nil && d.IsDir() && (strings.HasPrefix(name, ".") && name != "." || name == "test/sim"): // the simulator's time is virtual
+		case err == nil && d.IsDir() && (strings.HasPrefix(name, ".") && name != "." || name == "test/simulated/sim"): // the simulator's time is virtual
 			return fs.SkipDir
 		case err != nil || !strings.HasSuffix(name, "_test.go") || strings.HasSuffix(name, "/guide_test.go"): // an example for users
 			return err

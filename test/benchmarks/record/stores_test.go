@@ -17,7 +17,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/internal/harness/testserver"
-	"github.com/interlock-go/lock/test/catalog"
+	"github.com/interlock-go/lock/test/internal/catalog"
 )
 
 // store is what keeps the locks.

@@ -1,5 +1,5 @@
 // Package checkout runs programs and edits files in a copy of this repository, and in modules that
-// use one. It serves test/compat and test/packaging.
+// use one. It serves test/release/compat and test/release/packaging.
 package checkout
 
 import (
@@ -21,9 +21,9 @@ const Module = "github.com/interlock-go/lock"
 // Libraries are the folders of the modules that users import.
 var Libraries = []string{".", "mysql", "kubernetes", "s3", "mongodb", "lockotel", "zookeeper/kerberos", "storetest"}
 
-// Root returns the working tree's folder, for a test in a folder directly below test.
+// Root returns the working tree's folder, for a test in a folder directly below test/release.
 func Root(t *testing.T) string {
-	dir, err := filepath.Abs("../..")
+	dir, err := filepath.Abs("../../..")
 	expect.OK(t, err)
 	return dir
 }
