@@ -23,8 +23,9 @@ func main() {
 	flag.Usage = func() {
 		log.Print("usage: scripts/stages [-from STAGE] [-resume] [-jobs] TIER|STAGE...")
 		flag.PrintDefaults()
+		log.Printf("\n%-18s %-8s %s", "STAGE", "TIER", "TESTS")
 		for _, s := range plan {
-			log.Printf("%-22s %s", s.name, strings.Join(s.groups, " "))
+			log.Printf("%-18s %-8s %s", s.name, s.firstTier(), s.about)
 		}
 	}
 	flag.Parse()

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // logDir has the whole output of each step's last run.
@@ -21,17 +23,33 @@ const logDir = "bin/stages"
 // fastBuild runs a command with the compiler flags of make demo.
 const fastBuild = "scripts/fast-build"
 
+// maxOverlapping is how many packages of a step that overlaps run at a time: all five stores.
+const maxOverlapping = 5
+
+// lowPriority runs a command with the processor time that others leave.
+var lowPriority = []string{"nice", "-n", "15"}
+
+// errNoServers ends a stage, so that the advice of scripts/servers is the last output.
+var errNoServers = errors.New("no servers")
+
 // compilerEnv makes the compiler collect its garbage less often, and so faster.
 var compilerEnv = []string{"GOGC=400"}
 
 // stage is the unit that is timed, remembered and resumed.
 type stage struct {
 	name   string
+	about  string   // what it tests
 	groups []string // its tiers, and the make targets that run it
 	steps  []step
 }
 
 func (s stage) isIn(name string) bool { return s.name == name || slices.Contains(s.groups, name) }
+
+// firstTier returns the smallest tier that has the stage.
+func (s stage) firstTier() string {
+	tiers := []string{"quick", "test", "gate", "full", "nightly"}
+	return tiers[slices.IndexFunc(tiers, s.isIn)]
+}
 
 // mode is how a step's tests are built and run.
 type mode int
@@ -58,57 +76,106 @@ type step struct {
 	extra  bool // it needs scripts/extra-servers
 	serial bool // one package at a time, since each keeps two processors busy
 	env    []string
+
+	// overlaps lets the following steps go on while it runs, since its tests mostly wait. Their builds, and
+	// their tests without servers, get only the processor time that it leaves.
+	overlaps bool
 }
 
 type stepRunner struct {
 	tests    []test
 	settings map[string][]string // the variables that each script for servers has set
-	skipped  []skippedTest
+
+	mu      sync.Mutex
+	skipped []skippedTest
 }
 
-func (r *stepRunner) perform(s stage) error {
-	var errs []error
-	for i := range s.steps {
-		errs = append(errs, r.run(&s.steps[i], fmt.Sprintf("%s/%s-%d.json", logDir, s.name, i+1)))
+func (r *stepRunner) perform(st stage) error {
+	errs := make([]error, len(st.steps))
+	var running sync.WaitGroup
+	var priority []string
+	for i := range st.steps {
+		s := &st.steps[i]
+		run, err := r.prepare(s, priority, fmt.Sprintf("%s/%s-%d.json", logDir, st.name, i+1))
+		switch {
+		case err != nil:
+			errs[i] = err
+		case s.overlaps:
+			running.Go(func() { errs[i] = run() })
+			priority = lowPriority
+		default:
+			errs[i] = run()
+		}
+		if errors.Is(err, errNoServers) {
+			break
+		}
 	}
+	running.Wait()
 	return errors.Join(errs...)
 }
 
-func (r *stepRunner) run(s *step, logFile string) error {
-	env, err := r.environment(s)
-	if err != nil {
-		return err
-	}
+// prepare installs the step's servers and compiles its tests, and returns a function that runs them.
+// priority is lowPriority or nil.
+func (r *stepRunner) prepare(s *step, priority []string, logFile string) (run func() error, _ error) {
 	if s.script != nil {
-		return execute(env, s.script...)
+		env, err := r.environment(s)
+		return func() error { return execute(env, s.script...) }, err
 	}
 	tests := s.selects(r.tests, runtime.GOOS)
 	if s.ifEdited != "" {
 		tests = withoutUnedited(tests, s.ifEdited, ".")
 	}
 	if len(tests) == 0 {
-		return fmt.Errorf("no test in %q matches %q", s.in, s.run)
+		return nil, fmt.Errorf("no test in %q matches %q", s.in, s.run)
 	}
 	if s.mode == fuzz {
-		for _, t := range tests {
-			err = errors.Join(err, execute(env, "go", "test", "-vet=off", "-run=^$", "-fuzz=^"+t.name+"$", "-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "10s"), "./"+t.dir()))
-		}
-		return err
+		env, err := r.environment(s)
+		return func() error { return runFuzzer(env, tests) }, err
 	}
 	build := s.buildArgs(tests)
-	// Compile first, so that the compiler does not take the processors from running tests.
-	if err := execute(compilerEnv, slices.Concat(s.wrapper(), []string{"go", "list", "-test", "-export", `-f={{""}}`}, build)...); err != nil {
-		return err
+	env, err := r.compileAndInstall(s, priority, build)
+	if err != nil {
+		return nil, err
 	}
-	if err := execute(compilerEnv, "env", "GOWORK=off", fastBuild, "go", "build", "-C=tools/gotestsum", "-o=../../bin/", "gotest.tools/gotestsum"); err != nil {
-		return err
+	if s.mode != short {
+		priority = nil
 	}
 	format := "pkgname"
 	if os.Getenv("VERBOSE") != "" {
 		format = "testname"
 	}
-	err = execute(env, slices.Concat(s.wrapper(), []string{"bin/gotestsum", "--format=" + format, "--hide-summary=skipped", "--jsonfile=" + logFile, "--"}, s.testFlags(), build)...)
-	return errors.Join(err, r.checkLog(s, env, logFile))
+	runner := []string{"bin/gotestsum", "--format=" + format, "--hide-summary=skipped", "--jsonfile=" + logFile, "--"}
+	return func() error {
+		err := execute(env, slices.Concat(priority, s.wrapper(), runner, s.testFlags(), build)...)
+		return errors.Join(err, r.checkLog(s, env, logFile))
+	}, nil
+}
+
+func runFuzzer(env []string, tests []test) (err error) {
+	for _, t := range tests {
+		err = errors.Join(err, execute(env, "go", "test", "-vet=off", "-run=^$", "-fuzz=^"+t.name+"$", "-fuzztime="+cmp.Or(os.Getenv("FUZZTIME"), "10s"), "./"+t.dir()))
+	}
+	return err
+}
+
+// compileAndInstall compiles the step's packages while its servers are installed, and returns its
+// variables. The tests are compiled before any runs, so that the compiler does not slow them.
+func (r *stepRunner) compileAndInstall(s *step, priority, build []string) ([]string, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	compiled := make(chan error, 1)
+	go func() {
+		err := executeUntil(ctx, compilerEnv, slices.Concat(priority, s.wrapper(), []string{"go", "list", "-test", "-export", `-f={{""}}`}, build))
+		if err == nil {
+			err = executeUntil(ctx, compilerEnv, []string{"env", "GOWORK=off", fastBuild, "go", "build", "-C=tools/gotestsum", "-o=../../bin/", "gotest.tools/gotestsum"})
+		}
+		compiled <- err
+	}()
+	env, err := r.environment(s)
+	if err != nil {
+		cancel()
+	}
+	return env, cmp.Or(err, <-compiled)
 }
 
 // wrapper returns the command that the step's builds run through, if any.
@@ -136,8 +203,11 @@ func packagesOf(tests []test) (dirs []string) {
 
 func (s *step) testFlags() []string {
 	packages := runtime.GOMAXPROCS(0) + 1 // tests mostly wait
-	if s.serial {
+	switch {
+	case s.serial:
 		packages = 1
+	case s.overlaps:
+		packages = maxOverlapping
 	}
 	run := "(" + s.run + ")"
 	if s.subtests != "" {
@@ -173,7 +243,7 @@ func (r *stepRunner) environment(s *step) ([]string, error) {
 			cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
 			out, err := cmd.Output()
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", script, err)
+				return nil, fmt.Errorf("%w: %s: %w", errNoServers, script, err)
 			}
 			r.settings[key] = strings.Split(strings.TrimSpace(string(out)), "\n")
 		}
@@ -183,7 +253,11 @@ func (r *stepRunner) environment(s *step) ([]string, error) {
 }
 
 func execute(env []string, args ...string) error {
-	cmd := exec.Command(args[0], args[1:]...) //nolint:gosec // the plan names the programs
+	return executeUntil(context.Background(), env, args)
+}
+
+func executeUntil(ctx context.Context, env, args []string) error {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...) //nolint:gosec // the plan names the programs
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s: %w", filepath.Base(args[0]), err)
@@ -207,7 +281,9 @@ func (r *stepRunner) checkLog(s *step, env []string, file string) error {
 	if s.mode == short {
 		l.skipped = slices.DeleteFunc(l.skipped, func(t skippedTest) bool { return leftOutByShort.MatchString(t.reason) })
 	}
+	r.mu.Lock()
 	r.skipped = append(r.skipped, l.skipped...)
+	r.mu.Unlock()
 	if len(l.skipped) > 0 && slices.Contains(env, "INTERLOCK_REQUIRE=all") {
 		return fmt.Errorf("all servers are here, so no test may be skipped, but %s was", l.skipped[0].name)
 	}
