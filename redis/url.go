@@ -64,8 +64,8 @@ func parse(u *driver.URL) (transport.Address, Options) {
 }
 
 func parseAddress(u *driver.URL) transport.Address {
-	server := *u // the copy shares u's parameters
 	socket := u.Socket()
+	server := *u // after that call, the copy shares u's parameters and mistakes
 	secure := "rediss"
 	switch u.Scheme {
 	case "valkey", "valkeys":

@@ -12,6 +12,7 @@ import (
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/internal/testrig/expect"
+	"github.com/interlock-go/lock/redis/internal/transport"
 )
 
 // A free lock reaches a live waiter soon, whatever became of those before it in
@@ -92,7 +93,7 @@ func queued(t *testing.T, s *store, name string, n int) {
 // is -1.
 func TestLastMillisecond(t *testing.T) {
 	for left, most := range map[int64]time.Duration{0: 20 * time.Millisecond, 1: 20 * time.Millisecond, -1: redisconn.LookEvery, 60_000: redisconn.LookEvery} {
-		s, c := new(store), new(driver.Claim)
+		s, c := &store{conn: new(transport.Client)}, new(driver.Claim)
 		s.conn.Sub = redisconn.NewSubscription(nil, "", true, nil)
 		s.handleHeld(c, &claimState{wakeup: make(chan struct{})}, []any{"ID 0 owner", left, int64(0), int64(0)})
 		if c.Again <= 0 || c.Again > most || (left == -1) != (c.Left == 0) {

@@ -108,8 +108,8 @@ func NewOwnPool(client *goredis.Client, refuseEviction bool) *Pool {
 	o.ConnMaxIdleTime = -1
 	o.ConnMaxLifetime = 0
 	o.Dialer = p.dialer.dial
-	p.options = o
 	p.router = goredis.NewClient(&o)
+	p.options = o
 	p.router.AddHook(routeHook{p})
 	return p
 }
