@@ -31,3 +31,27 @@ func declares(source, receiver, name string) bool {
 	}
 	return regexp.MustCompile(declaration).MatchString(source)
 }
+
+// So does the list at the end of each protocol.go.
+func TestProtocol_NamedFunctions_ExistInAtMostTwelveFiles(t *testing.T) {
+	row := regexp.MustCompile(`(?m)^//\t(\S+\.go)[ \d,-]*(.*)$`)
+	for _, store := range []string{"redis", "redlock", "etcd", "zookeeper", "postgres"} {
+		_, list, _ := strings.Cut(read(t, filepath.Join("..", store, "protocol.go")), "# What to read next\n")
+		rows := row.FindAllStringSubmatch(list, -1)
+		if len(rows) == 0 || len(rows) > 12 {
+			t.Errorf("%s/protocol.go lists %d files, want 1 to 12", store, len(rows))
+		}
+		for _, match := range rows {
+			source := read(t, filepath.Join("..", store, match[1]))
+			for function := range strings.FieldsSeq(strings.ReplaceAll(match[2], ",", "")) {
+				receiver, name, isMethod := strings.Cut(function, ".")
+				if !isMethod {
+					receiver, name = "", function
+				}
+				if !declares(source, receiver, name) {
+					t.Errorf("%s/%s does not declare %s", store, match[1], function)
+				}
+			}
+		}
+	}
+}

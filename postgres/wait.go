@@ -13,6 +13,16 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
+// How a claim waits depends on the holder and on the free connections:
+//
+//	if                                             it
+//	the holder is in this Locker, and alone on     waits in the process, and then tries on that session
+//	its session
+//	a connection is allowed                        blocks on a session of its own
+//	no connection is allowed                       polls, since holders may need the connections for their work
+//	it polls while others block                    blocks on the shared session for a moment, or it would starve
+//	all slots of a semaphore are taken             polls the gate, since it scans the slots anyway
+
 // localWait is how long a waiter waits for a holder in the same Locker, whose session
 // it can then use, before it opens a second connection.
 const localWait = 300 * time.Millisecond

@@ -213,8 +213,8 @@ func (a *attempt) lookUp(behind bool) error {
 	return err
 }
 
-// quickStep waits for both locks without looking up the holders. Its second request is sent while
-// the lock is still held, and proves that the waiter's process is running.
+// quickStep waits for both locks without looking up the holders, which scans the server's whole lock
+// table. Its second request is sent while the lock is still held, and proves that the waiter's process is running.
 func (a *attempt) quickStep() error {
 	a.writeEnqueue(timeout{limit: quickWait})
 	err := a.exec(quickWait)

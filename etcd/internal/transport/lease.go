@@ -15,6 +15,8 @@ import (
 
 // Grant requests a lease, and counts the request's copies in req. The servers may grant a longer
 // TTL. A late copy can grant the lease again after it has ended. See also [Client.InDoubt].
+//
+// It does not use the client's call, which cannot choose the ID that makes a repeated request harmless.
 func (c *Client) Grant(ctx context.Context, req *Request, ttl time.Duration) (*pb.LeaseGrantResponse, error) {
 	id := mathrand.Int64N(1<<62) + 1
 	res, err := c.hedge(ctx, req, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {

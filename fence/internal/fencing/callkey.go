@@ -18,7 +18,8 @@ type callKey struct {
 	token           lock.Token
 }
 
-// poolKey returns pool, or a unique value if pool cannot be the key of a map.
+// poolKey returns pool, or a unique value if pool cannot be the key of a map. A user's wrapper
+// that is not comparable would panic there.
 func poolKey(pool any) any {
 	if reflect.ValueOf(pool).Comparable() {
 		return pool

@@ -3,5 +3,5 @@
 //
 //	go test ./record -v -run /redis/late-release          # one, with all that happens
 //	go test ./record -v -run /redis/late-release/redsync  # with one library
-//	go test ./record -update                              # all, and write docs/internals/record.md
+//	go test ./record -update                              # all, and write README.md
 package record

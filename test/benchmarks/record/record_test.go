@@ -19,7 +19,7 @@ import (
 var update = flag.Bool("update", false, "write what is seen into "+seenFile+" and "+page)
 
 const (
-	page     = "../../../docs/internals/record.md"
+	page     = "README.md"
 	seenFile = "testdata/seen.json" // what came of the last run with -update
 )
 

@@ -75,11 +75,7 @@ func BenchmarkGrowth(b *testing.B) {
 				b.Run(w.name, func(b *testing.B) {
 					small, large := w.grow(b, servers, url, n)
 					publish(b, "growth", []string{store, w.name}, 2, strconv.Itoa(n),
-						fmt.Sprint(small.time.Milliseconds()), fmt.Sprint(large.time.Milliseconds()),
-						fmt.Sprintf("%.1f", large.time.Seconds()/small.time.Seconds()),
-						fmt.Sprintf("%.0f → %.0f", small.mebibytes, large.mebibytes),
-						fmt.Sprintf("%d → %d", small.connections, large.connections),
-						fmt.Sprintf("%d → %d", small.cpu.Milliseconds(), large.cpu.Milliseconds()))
+						fmt.Sprint(large.time.Milliseconds()), fmt.Sprintf("%.1f", large.time.Seconds()/small.time.Seconds()))
 				})
 			}
 		})

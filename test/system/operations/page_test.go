@@ -108,7 +108,8 @@ func (m *matrix) renderConditions() string {
 	return page.String() + "\n"
 }
 
-// renderRows returns one row for all set-ups of a store that have the same results.
+// renderRows returns one row for all set-ups of a store that have the same results. It leaves out those
+// that can have none of the operations.
 func (m *matrix) renderRows(columns []description, note func(reason string) int) string {
 	type row struct{ page, results string }
 	var rows []row
@@ -125,6 +126,9 @@ func (m *matrix) renderRows(columns []description, note func(reason string) int)
 	}
 	var text strings.Builder
 	for _, r := range rows {
+		if hasNone := strings.Trim(r.results, " –|") == ""; hasNone {
+			continue
+		}
 		fmt.Fprintf(&text, "| [%s](../backends/%s.md) |%s\n", strings.Join(names[r], ", "), r.page, r.results)
 	}
 	return text.String()
