@@ -171,7 +171,7 @@ func (st *store) list(ctx context.Context, prefix string) (entries []driver.Entr
 			if err != nil {
 				return err
 			}
-			if !slot.IsInternal(e.Name) && !contract.IsCheck(e.Name) { // hidden locks must not make List fail
+			if !slot.IsInternal(e.Name) && !contract.IsHidden(e.Name) { // hidden locks must not make List fail
 				b.add(e)
 			}
 		}

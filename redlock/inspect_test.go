@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/interlock-go/lock"
+	"github.com/interlock-go/lock/internal/base/ulid"
 	"github.com/interlock-go/lock/internal/contract"
 	"github.com/interlock-go/lock/internal/harness/testserver"
 	"github.com/interlock-go/lock/internal/testrig/expect"
@@ -40,12 +41,15 @@ func TestInspect_HolderLosesAServerOfItsBareMajority(t *testing.T) {
 	}
 }
 
-func TestList_LockOfCheckIsUndecided_IsNoError(t *testing.T) {
+func TestList_HiddenLockIsUndecided_IsNoError(t *testing.T) {
 	t.Parallel()
 	ss := start(t, 3, testserver.RedisOptions{})
 	ctx, s := t.Context(), reopen(t, ss.addrs(), "quarantine=off")
 	must(t, ss[0].Kill())
-	must(t, expect.NewClaim(s, contract.CheckName(0)).Take(ctx))
+	resumeLock := contract.ResumeLockPrefix + ulid.New()[:contract.IDLen-len(contract.DetachableMark)] + contract.DetachableMark
+	for _, name := range []string{contract.CheckName(0), resumeLock} {
+		must(t, expect.NewClaim(s, name).Take(ctx))
+	}
 	must(t, admin(t, ss[1].Addr()).FlushAll(ctx).Err())
 	for e, err := range s.List(ctx, "") {
 		t.Errorf("List has %+v, %v", e, err)

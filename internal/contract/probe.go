@@ -28,8 +28,8 @@ func CheckNumber(name string) (n int, ok bool) {
 	return n, err == nil && n >= 0 && n < CheckNames && CheckName(n) == name
 }
 
-// IsCheck reports whether name is that of a lock of lock.Check.
-func IsCheck(name string) bool {
+// isCheck reports whether name is that of a lock of lock.Check.
+func isCheck(name string) bool {
 	_, ok := CheckNumber(name)
 	return ok
 }
