@@ -89,7 +89,7 @@ func (l *lease) lastKeepAlive() *transport.KeepAlive {
 }
 
 // isExpired reports whether the lease can no longer be trusted. Trust lasts for the TTL from the
-// last confirmed renewal, less a margin. It never returns, even if the servers still keep the lease.
+// last confirmed renewal, less a margin. Trust never returns, even if the servers still keep the lease.
 func (l *lease) isExpired() bool {
 	trust := l.ttl - clock.Drift(l.ttl) - slack
 	if l.age() >= trust {

@@ -5,16 +5,16 @@ package postgres
 // # What is stored
 //
 // Nothing is written to a table. A lock is the session-level advisory lock of a 64-bit key, which is a
-// hash of the prefix and the name. A writer holds it exclusively, and a reader in shared mode. A second
-// key, the queue lock, belongs to the waiter that is first in line.
+// hash of the prefix and the name, unless the name comes from [Key]. A writer holds it exclusively, and a
+// reader in shared mode. A second key, the queue lock, belongs to the waiter that is first in line.
 //
 // The session is the lease. A Locker has one shared session for each TTL, which carries many locks, and
-// the server closes it after a TTL without a statement. Each session also holds a liveness key, by which
-// other clients can tell whether it still exists.
+// the server closes it after a TTL without a statement. (Before version 14, only TCP timeouts do.) Each
+// session also holds a liveness key, by which other clients can tell whether it still exists.
 //
 // # What is sent
 //
-//	take     pg_try_advisory_lock(key), unless a waiter holds the queue lock
+//	take     pg_try_advisory_lock(key); a reader, or a writer that will wait, yields to the queue lock
 //	wait     the queue lock, then the lock itself, each in slices that end by lock_timeout
 //	renew    a ping, for all locks of the session
 //	release  pg_advisory_unlock(key)
@@ -38,11 +38,11 @@ package postgres
 //     session has not ended. A wait grants the lock to one writer, or to all waiting readers.
 //
 //  4. Trust counts from the sending of the session's last confirmed statement, and the server keeps the
-//     session for a TTL from then. A waiter that is first in line shortens its session's timeout, so
+//     session for a TTL from then. A waiter that blocks on its own session shortens that timeout, so
 //     the server must confirm the full TTL again before the grant. A renewal needs an answered ping,
 //     and never takes a lock.
 //
-//  5. Only the claim that holds a key unlocks it, and only once. The server counts how often a session
+//  5. Only the claim that has taken a key unlocks it, and only once. The server counts how often a session
 //     has taken a shared lock. Readers that one wait has granted share one count, so only the last of
 //     them unlocks. After an error the count is unknown, and the key's last claim unlocks whatever is
 //     left.
@@ -52,13 +52,15 @@ package postgres
 //
 //  7. When the server ends a session, it frees the locks at once, and the holders learn of that within
 //     lockDelay. So a waiter that has seen a holder's liveness key disappear waits for lockDelay before
-//     its grant. The server frees the liveness key first, so a waiter that gets the lock can tell.
+//     its grant, unless another holder has come in between. The server frees the liveness key first, so
+//     the waiter can tell even if it gets the lock at once.
 //
 // # What that assumes
 //
-//   - The server keeps its sessions. Step 7 protects a holder only from waiters that have seen it. After
-//     a restart, a failover or a broken connection, any other claim gets the lock before the holder
-//     knows. So does a claim on a second primary. Only fencing tokens cover these cases.
+//   - The server keeps its sessions. Step 7 protects a holder only from waiters that have looked it up,
+//     and only if its pings fail. After a restart, a failover or a broken connection, any other claim
+//     gets the lock before the holder knows. So does a claim on a second primary. Only fencing tokens
+//     cover these cases.
 //   - The clocks' rates differ by less than 1 %, and the server's timers are less than
 //     [pgsession.Slack] early.
 //   - The transport keeps the rules at the top of internal/pgsession/session.go.
@@ -85,7 +87,7 @@ package postgres
 //	acquire.go                     2, 3  tryLock, claimState.planAcquire, claimState.applyTry, claimState.grant
 //	claim.go                       2, 3  claimState.setPhase, claimState.answer
 //	batch.go                       3, 5  session.writeBatch, batch.apply, session.undo
-//	wait_grant.go                  2-4   takeSQL, attempt.begin, attempt.accept, poller.accept, waiter.grant
+//	wait_grant.go                  2-5   takeSQL, attempt.begin, attempt.accept, attempt.cleanUp, poller.accept, waiter.grant
 //	wait_delay.go                  7     holderHistory.update, sleepLockDelay, newLivenessKey
 //	renew.go                       4     session.renew
 //	release.go                     5     claimState.planRelease, claimState.settle
@@ -94,6 +96,6 @@ package postgres
 //	token.go                             emitToken, tokenOffset, awaitStandby
 //	internal/pgsession/session.go        Session.stopAs
 //
-// The other files choose a session (pool.go), decide when a waiter asks (wait.go, wait_queue.go,
-// wait_poll.go), keep room in the server's lock table (batch_quota.go), or show a lock's owner
-// (label.go). tx.go takes the same keys within a user's transaction, whose end frees them.
+// wait.go, wait_queue.go and wait_poll.go call the functions of wait_grant.go. They accept nothing after an
+// error, and take no lock on a shared session during the lock delay. tx.go takes the same keys within a
+// user's transaction, whose end frees them.

@@ -109,8 +109,8 @@ func (s *session) uncheckedReleases(claims []*driver.Claim) (unanswered []*drive
 	return unanswered
 }
 
-// checkBackend ends the session if a primary reports that it has neither it nor its locks. Without an answer it
-// changes nothing.
+// checkBackend ends the session if a primary reports that its backend and its locks are gone. Without an
+// answer it changes nothing.
 func (s *session) checkBackend(ctx context.Context) {
 	s.Mu.Lock()
 	keys := array(slices.Collect(maps.Keys(s.locks))...)
@@ -135,8 +135,8 @@ func (cs *claimState) wasLost() bool {
 	return cs.hasLock() && !endedByClient
 }
 
-// termination frees the locks of a broken session, which could otherwise outlive it. Behind a
-// Pgpool-II that would fail over, it only waits until the server has freed them.
+// termination frees the locks of a broken session, which could otherwise outlive it. If Pgpool-II would
+// fail over at the backend's termination, it only waits until the server has freed them.
 type termination struct {
 	dead  *session
 	keys  string           // the SQL array of its locks

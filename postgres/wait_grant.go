@@ -6,7 +6,7 @@ import (
 	"github.com/interlock-go/lock/postgres/internal/pgsession"
 )
 
-// This file turns a wait into a grant. wait_queue.go and wait_poll.go only decide when to ask.
+// This file turns a wait into a grant, for wait_queue.go and wait_poll.go.
 
 var (
 	exclusiveMode = newLockMode("")

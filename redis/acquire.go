@@ -73,7 +73,7 @@ return token
 `)
 
 // acquireRequest returns the request for a Take. The first Take of an exclusive lock is a plain SET
-// if the store issues no fencing tokens and the lock is probably free. Any other Take is a script.
+// if the store issues no fencing tokens and the lock is probably free. Otherwise it is a script.
 func (st *store) acquireRequest(c *driver.Claim, x *exchange) redisconn.Request {
 	cs, _ := c.Data.(*claimState)
 	first := cs == nil

@@ -8,20 +8,20 @@ package redis
 //	prefix{name}:holders  the readers or the holders of slots, by their expiry
 //	prefix{name}:queue    the waiters, by their arrival
 //	prefix{name}:void     tombstones of claims whose requests may still arrive
-//	prefixtoken           the counter of fencing tokens, if Options.Counter is set
+//	prefix + "token"      the counter of fencing tokens, if Options.Counter is set
 //
 // While readers or slots hold the lock, its key contains a mark that keeps exclusive claims out, and
-// expires with the last of them. docs/internals/format.md has the details.
+// expires with the last of them. docs/internals/format.md has the other keys and values.
 //
 // # What is sent
 //
 //	take     SET key value NX PX ttl; acquireScript for a token, a retry, or a lock that is probably held
 //	wait     acquireScript, which queues the claim; again after each message, and about once a second
 //	renew    renewScript, for many locks at once
-//	release  releaseScript, which deletes the key or offers it to the first waiter
+//	release  releaseScript, which deletes the key or offers it to the first live waiter
 //
 // Readers and slots have three scripts of their own. If the master has replicas, WAIT and INFO follow a
-// take in the same pipeline.
+// take in the same pipeline, unless Options.Replicas is NoReplicaChecks.
 //
 // # Why there cannot be two holders
 //
@@ -35,10 +35,10 @@ package redis
 //  3. Trust counts from when the granted request was written. Each grant and renewal gives the lock at
 //     least its claim's TTL from a later moment. A request that arrives late never shortens it.
 //
-//  4. A renewal changes only a key with the claim's ID, or the claim's own entry among the holders. It
+//  4. A renewal prolongs only a key with the claim's ID, or the claim's own entry among the holders. It
 //     never creates one.
 //
-//  5. A release likewise frees only what has the claim's ID. An offer is not a grant: the waiter must
+//  5. A release likewise frees only what has the claim's ID, or has expired. An offer is not a grant: the waiter must
 //     take the lock with a request of its own.
 //
 //  6. A take without an answer may arrive after its claim's release. So that release leaves a
@@ -46,9 +46,9 @@ package redis
 //     is repeated until the request can no longer arrive.
 //
 //  7. A grant counts only once the transport's checks of the replicas have passed, and so does a renewal
-//     that lengthens the TTL. With Options.Replicas, every renewal needs that many replicas too.
+//     with a longer TTL than before. With Options.Replicas, every renewal needs that many replicas too.
 //
-//  8. No take is sent to a server that may evict keys, unless Options.AllowEviction is set.
+//  8. No take is sent to a server that was found to evict keys, unless Options.AllowEviction is set.
 //
 // # What that assumes
 //
@@ -58,14 +58,14 @@ package redis
 //   - The server's clock does not jump forward, and its rate is within 1 % of the client's.
 //   - A request arrives within maxRequestDelay, or never.
 //   - The transport keeps the rules at the top of internal/transport/transport.go.
-//   - The engine keeps the rules in docs/internals/design.md. In particular, each claim has a unique ID,
-//     TTLs are whole milliseconds, and trust counts from Answer.From. A call may repeat a name.
+//   - The engine keeps the rules in docs/internals/design.md. In particular, claims have distinct IDs
+//     of one length, TTLs are whole milliseconds, and trust counts from Answer.From.
 //
 // # How tokens grow
 //
-// The script that takes the lock sets the counter to its value plus one, or to the server's time in
-// microseconds if that is greater. The result is the token, and a repeated request gets the same one. A
-// lock always uses the same counter.
+// The script that takes an exclusive lock sets the counter to its value plus one, or to the server's time
+// in microseconds if that is greater. The result is the token. Under one prefix, a lock always uses the
+// same counter.
 //
 // After a loss of data the time takes the counter's place. So tokens then grow only if the server's
 // clock is not behind the last token, which is why their level is [lock.FencingVolatile].
@@ -79,11 +79,11 @@ package redis
 //	scripts_shared.go                     2-5      acquireSharedScript, renewSharedScript, releaseSharedScript
 //	renew.go                              3, 4     renewScript, store.renewExclusive, handleRenewal
 //	release.go                            5, 6     releaseScript, voiding, store.handleRelease
+//	scripts_slots.go                      2
 //	scripts.go                            5        queueFunctions
 //	replicas.go                           7        store.send, isChecked, verdict.of
 //	token.go                                       counters.key
 //	internal/transport/transport.go       7, 8     Client.Send, Client.Refusal
 //	internal/replicas/doc.go              7
 //
-// The other files wake waiters (wait.go), number slots (scripts_slots.go), and retry a request while a
-// Cluster moves its hash slot (keys.go).
+// store.go calls them. While a Cluster moves a hash slot, keys.go repeats a take as a plain SET.

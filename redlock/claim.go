@@ -21,7 +21,7 @@ type claimState struct {
 	keys      lockKeys
 	shared    bool // it is a reader
 	id, owner string
-	arrival   int64 // when it first asked: see clocks.now. The first to come has precedence
+	arrival   int64 // when it first asked: see voters.Clocks.Now. The first to come has precedence
 
 	values ctxvalues.Source // of the call that frees it, for the sweepers
 

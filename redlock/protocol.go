@@ -5,20 +5,20 @@ package redlock
 //
 // # What is stored
 //
-// Each of several independent Redis servers has these keys:
+// Each of several independent Redis servers has these keys. docs/internals/format.md has the rest.
 //
 //	prefix{name}          an entry, "<id> <arrival>-<number> <owner>", which expires after the TTL
 //	prefix{name}:holders  the readers' entries, by their expiry
 //	prefix{name}:queue    the waiters, by their arrival
 //	prefix~mark           the server's run, and since when it has kept its data
-//	prefixtoken           the greatest fencing token that was written to this server
+//	prefix + "token"      the greatest fencing token that was written to this server
 //
 // A claim numbers its requests, and an entry has the number of the request that wrote it. Each request is
 // carried out at most once, so an entry has been there ever since that request.
 //
 // # What is sent
 //
-// Every request is lockScript with a batch of operations, and goes to all servers at once.
+// A request is lockScript with a batch of operations. It goes to its servers at once, and a take to all.
 //
 //	take     "take", which is SET NX PX for a free lock, with a deadline and the expected mark
 //	wait     "queue", which takes the lock or a place; again after each message, and after a pause
@@ -38,40 +38,43 @@ package redlock
 //  2. A claim needs the grants of more than half of the configured servers, in one round. Any two such
 //     majorities share a server. A server under two addresses counts once.
 //
-//  3. A server that may have lost its data has no vote for MaxTTL, and no lock lasts longer, so the locks
-//     that it has forgotten expire first. The script compares the mark itself, so a request that was
-//     meant for the server before a restart is refused. So is one that arrives after its deadline.
+//  3. A server that may have lost its data has no vote in a round for MaxTTL, and no lock lasts longer,
+//     so the locks that it has forgotten expire first. The script compares the mark itself, so a take that
+//     was meant for the server before a restart is refused. So is one that arrives after its deadline.
 //
 //  4. A server whose clock has jumped has no vote for MaxTTL either, since its locks may have expired
 //     early.
 //
-//  5. Trust counts from the first of the round's answered requests. Each grant and renewal sets at least
+//  5. Trust counts from the earliest of the round's answered requests. Each grant and renewal sets at least
 //     its claim's TTL, and a late request never shortens it.
 //
 //  6. A renewal needs a majority. A server counts only if it still has the entry of the very request that
 //     took the lock there, so no other claim has held the lock on it in between. A refill counts from the
-//     next renewal on. It goes to a server without a vote only while the lock cannot have expired.
+//     next renewal on. A server in quarantine gets one only just after a majority has granted or renewed
+//     the lock, and the engine accepts no renewal once trust has run out.
 //
-//  7. A release or yield frees only the claim's own entry, and not one that a later request wrote. A claim
-//     that was granted never yields. A release is repeated on each server until no late take can arrive.
+//  7. A release frees only the claim's own entry, and a yield only one that no later request wrote. A claim
+//     that was granted never yields. A release is repeated on each server until no late take can arrive,
+//     or all that the claim stored has expired.
 //
 // # What that assumes
 //
-//   - The clocks of a majority do not jump together, and their rates are within 1 % of the client's.
-//   - A loss of data shows in the mark, and all Lockers of a prefix have the same servers and MaxTTL.
+//   - The clocks of a majority do not jump together, and their rates are within 1 % of the client's. A new
+//     Locker cannot see an earlier jump of less than [voters.MaxSkew].
+//   - A loss of data shows in the mark, and Options.Quarantine is On. All Lockers of a prefix have the same
+//     servers and MaxTTL.
 //   - The servers keep the rules at the top of internal/voters/voters.go.
-//   - The engine keeps the rules in docs/internals/design.md. In particular, each claim has a unique ID,
-//     and no TTL exceeds Traits.MaxTTL. A renewal's trust counts from Claim.Sent. A call may mix all
-//     operations, and may repeat a name.
+//   - The engine keeps the rules in docs/internals/design.md. In particular, claims have distinct IDs
+//     of one length, and no TTL exceeds Traits.MaxTTL. A renewal's trust counts from Claim.Sent.
 //
 // # How tokens grow
 //
-// Each server returns its counter with its grant. The token is greater than all of these, and the claim is
-// granted once a majority has stored it while still holding the claim's entry. The next holder's majority
-// shares a server with that one, and so reads a counter that is at least this token. Usually one round
-// trip does both: see token.go.
+// Each server returns its counter with its grant. The token is greater than those of a majority, and the
+// claim is granted once a majority has stored it while still holding the claim's entry. The next holder's
+// majority shares a server with that one, and so reads a counter that is at least this token. Usually one
+// round trip does both: see token.go.
 //
-// A token is also at least the time in microseconds, which takes the place of a lost counter. So the level
+// A token is also about the time in microseconds, which takes the place of a lost counter. So the level
 // is [lock.FencingVolatile]. test/simulated/model has a model of these rules.
 //
 // # What to read next
@@ -91,5 +94,4 @@ package redlock
 //	token.go                            round.issueToken, round.confirmProposal, tokenWrite.send
 //	internal/voters/voters.go  3, 4
 //
-// The other files resolve split votes (acquire_split.go), wake waiters (wait.go), and send releases in the
-// background (release_sweeper.go).
+// quarantine.go, handshake.go and clocks.go in internal/voters carry out its rules.

@@ -14,12 +14,12 @@ package zookeeper
 // # What is sent
 //
 //	take     create the node, and list the queue in the same round trip
-//	wait     watch the node ahead, and after 0.1 s write the own node to mark it as waiting; then list the
-//	         queue again, or write the node to remove the mark
+//	wait     watch the node ahead, and after 0.1 s write the own node to mark it as waiting; when the
+//	         turn has come, write the node to remove the mark, or list the queue if there is none
 //	renew    a transaction that checks the version of each lock's node
 //	release  delete the node
 //
-// A claim that will not wait first reads the queue, and creates no node if the lock is held.
+// A claim that will not wait usually first reads the queue, and creates no node if the lock is held.
 //
 // # Why there cannot be two holders
 //
@@ -27,10 +27,10 @@ package zookeeper
 //     overflowed, the zxids that created the nodes do.
 //
 //  2. An exclusive claim may hold the lock only if no older node is in the queue. A reader or slot needs the
-//     number of older nodes to exceed neither its own limit nor any of theirs. That set can only shrink.
+//     number of older nodes to exceed neither its own limit nor any of theirs. Older nodes can only disappear.
 //
 //  3. A listing counts only if it contains the claim's own node, since the server then knows all older
-//     nodes. A last read or write must find that node before the grant. These requests use one connection,
+//     nodes. A last read or write must find that node before the grant. The reads use one connection,
 //     because another server may lag.
 //
 //  4. A reader does without the listing only if an earlier listing showed only readers, and the queue's
@@ -40,14 +40,15 @@ package zookeeper
 //     have this mark is granted only after a confirmed write has removed it. So either the delete or the
 //     write fails.
 //
-//  6. Trust counts from the session's last proof, not from the request. Only a successful write is a proof,
-//     since it needs a quorum. Followers report their sessions to the leader late, so a write proves only
-//     requests that were sent two ticks earlier.
+//  6. Trust counts from the session's last proof, not from the request. Only a successful write or
+//     transaction is a proof, since it needs a quorum. Followers report their sessions to the leader late,
+//     so it proves only its connection's handshake, and requests that were sent two ticks and answered one
+//     tick earlier.
 //
-//  7. A renewal must find the node in the version that its holder wrote.
+//  7. A renewal must find the node in the version in which its holder left it.
 //
 //  8. A create without an answer may still be carried out. Before the claim goes on or is freed, it sends a
-//     transaction in the same session, after which that cannot happen, and then looks for its node.
+//     transaction in the same session, after whose answer that cannot happen, and looks for its node.
 //
 // # What that assumes
 //
@@ -58,7 +59,7 @@ package zookeeper
 //     ensemble.
 //   - The engine keeps the rules in docs/internals/design.md. In particular, trust counts from
 //     Answer.From, and every failed claim is freed, since other locks would keep its node alive. The
-//     takes, waits and releases of one claim never overlap.
+//     takes, waits and releases of one claim never overlap, and no wait follows a failed take.
 //
 // # How tokens grow
 //
@@ -73,12 +74,11 @@ package zookeeper
 //	acquire.go                    2, 3, 6, 8  claimState.advance, claimState.joinQueue, claimState.grant, claimState.search
 //	acquire_queue.go              1-3         predecessors.fits, claimState.updatePredecessors, claimState.behind
 //	shared_readers.go             4           claimState.joinAsReader
+//	wait.go                       2
+//	shared.go                     5           claimState.takeSlot
 //	wait_turn.go                  5           claimState.evictDeadWaiter, claimState.takeTurn
 //	renew.go                      6, 7        session.confirm
 //	release.go                    8           claimState.free
 //	internal/zkclient/request.go  3, 6        Session.OnOneConn, Pending.Await
 //	internal/zkclient/trust.go    6           trust.proveEarlier
 //	internal/zkclient/client.go
-//
-// The other files watch the queue (wait.go), number slots (shared.go), keep a lock for MinHold (minhold.go),
-// break it (inspect.go), and choose the nodes' ACL (acl.go).

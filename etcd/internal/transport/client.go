@@ -10,7 +10,8 @@
 //  3. A request that failed may have been carried out, unless [IsRefused] says otherwise.
 //  4. No lease is renewed unless the caller asks. A [KeepAlive] says when it was sent and in which
 //     raft term it was answered, and the caller decides what that proves.
-//  5. A watch may miss events, so the caller must also read from time to time.
+//  5. A watch may miss events, so the caller must also read from time to time. It may also report a
+//     deletion that is older than the caller's last read.
 //  6. Requests and connections of [Dial] share their logins, which are costly for the servers.
 //     No header in a caller's ctx replaces them.
 //

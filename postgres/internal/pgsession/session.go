@@ -5,15 +5,15 @@
 //     and so is a pooler that shares or switches backends.
 //  2. A [Guarded] statement does nothing on any other backend, and its reply then ends the session.
 //  3. Statements are sent once, and run in the order in which they were sent, also after their
-//     caller has given up. Only the end of the session cancels one. A reply is passed on once its
-//     transaction has committed or failed.
-//  4. The server keeps the backend for the TTL after [Session.Confirmed], unless the connection is
-//     closed or the backend is terminated. That is the time at which the last guarded statement with
-//     a reply was sent. The session ends [Slack] and the clocks' drift earlier.
+//     caller has given up. The client cancels one only by ending the session. A reply is passed on
+//     once its transaction has committed or failed.
+//  4. [Session.Confirmed] is when the last answered, guarded statement was sent. The server keeps the
+//     backend for the TTL from then, unless the connection is closed, the backend is terminated, or the
+//     caller has lowered the timeout with [SetTimeout]. The client ends a session shortly before that.
 //  5. While its owner is [Use.Holding], a session is pinged so that it notices a closed connection
 //     within [LossDetection].
-//  6. When a session ends, [Owner.OnEnd] is told before the client closes the connection. Under
-//     [Session.Mu], either both that and [Session.Err] have happened, or neither.
+//  6. When a session ends, [Session.Err] is set and [Owner.OnEnd] is called in one step under
+//     [Session.Mu]. The client closes the connection only after OnEnd's first function has returned.
 //  7. Sessions end when new connections reach another primary: as a new session, [Client.Probe], or
 //     the polls for a promoted standby find out.
 //  8. The backend holds the advisory lock [Session.LivenessKey] for as long as it serves the session.

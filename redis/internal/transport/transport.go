@@ -4,13 +4,14 @@
 //  1. A replica is refused, and so is a client that spreads keys over independent servers. Unless
 //     Options allow it, so is a server that may evict keys, and one on which a check cannot run.
 //  2. If a later connection finds that a server may evict keys, [Client.Refusal] says so.
-//  3. A request that failed may have been carried out, and may still arrive, unless
-//     [redisconn.Unsent] or [redisconn.Answered] says otherwise. A user's client may send it twice.
-//  4. [Checks] follow their requests on the same connection. A nil [Verdict.Required] means that as many
-//     replicas as Options ask for have the writes. A nil [Verdict.Writes] means that the writes have
-//     passed the rules of package replicas: the responsive replicas have them, and no replica is known
-//     to have replaced the master.
-//  5. The application's commands cannot occupy the connections, and renewals have one of their own.
+//  3. A request that failed may have been carried out, unless its error is [redisconn.Unsent]. It may
+//     still arrive, unless its error is [redisconn.Answered]. A user's client may send it twice.
+//  4. [Checks] follow their requests on the same connection, unless Options turn them off. A nil
+//     [Verdict.Required] then means that as many replicas as Options ask for have the writes. A nil
+//     [Verdict.Writes] means that they have passed the rules of package replicas: the responsive replicas
+//     have them, and no replica is known to have replaced the master.
+//  5. Requests do not share the pool of the application's commands. With a user's client for Sentinels or
+//     a Cluster they use its pipeline pool. Otherwise renewals have a connection of their own.
 package transport
 
 import (

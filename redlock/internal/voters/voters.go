@@ -6,12 +6,13 @@
 //  2. Each server stores a mark, which names its run and the time since which it has kept its data. A
 //     flush or a restart makes the mark differ from the one that [Quarantine.Vote] returns. The caller
 //     must have the server compare the two.
-//  3. For MaxTTL after it may have lost data, Quarantine.Vote denies a server its vote. A restart loses
-//     no data only if the server synced every write before it, and still does.
-//  4. [Clocks.Steady] is false for MaxTTL after a server's clock has jumped against the majority's, and
-//     while it is more than [MaxSkew] away. If all clocks jump alike, that goes unnoticed.
+//  3. For MaxTTL after it may have lost data, Quarantine.Vote denies a server its vote, unless Config
+//     turns that off. A restart loses no data only if both runs synced every write when they were marked.
+//  4. [Clocks.Steady] is false for MaxTTL after a comparison has shown that a server's clock jumped
+//     against the majority's, and while it is more than [MaxSkew] away. A jump goes unnoticed if all clocks
+//     jump alike, or if it is within the error of the measurements.
 //  5. [Quarantine.Is] recognizes one server under two addresses.
-//  6. A request is sent at most once. One that failed may still arrive.
+//  6. A request is carried out at most once. One that failed may still arrive.
 package voters
 
 import (
@@ -30,7 +31,7 @@ import (
 type Config struct {
 	MarkKey       string
 	MaxTTL        time.Duration // how long a server loses its vote
-	Timeout       time.Duration // the least time for a reply
+	Timeout       time.Duration // the shortest read timeout
 	Quarantine    bool
 	AllowEviction bool
 	ReadOnly      bool // a new connection writes no mark
