@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/interlock-go/lock/driver"
@@ -88,7 +89,7 @@ func TestHandleAcquire_Phases(t *testing.T) {
 		"nobody is before it":             {from: claimQueued, own: waiting, to: claimEligible, again: true, state: driver.Queued},
 		"foreign keys hide the queue":     {from: claimQueued, own: waiting, cut: true, to: claimQueued, again: true, state: driver.Queued},
 		"its place is deleted":            {from: claimEligible, to: claimNew, again: true},
-		"a late copy gave it a new place": {from: claimEligible, own: key(7, waitID), before: key(6, 9), to: claimQueued, state: driver.Queued},
+		"a late copy gave it a new place": {from: claimEligible, own: key(7, waitID), before: key(6, 9), to: claimQueued, again: true, state: driver.Queued},
 		"a copy took the lock":            {from: claimNew, own: holding, to: claimHeld, state: driver.Granted},
 		"a copy took a slot":              {from: claimNew, others: 2, own: holding, to: claimEligible, again: true},
 		"Take is repeated":                {from: claimHeld, own: holding, to: claimHeld, state: driver.Granted},
@@ -121,4 +122,30 @@ func TestTake_AfterWaiting_TokenIsTheCreateRevision(t *testing.T) {
 	if kv := firstKey(t, admin, "n"); int64(token) != kv.CreateRevision {
 		t.Errorf("token %d, want %d", token, kv.CreateRevision)
 	}
+}
+
+// An administrator deletes a waiter's key, and a late copy of the waiter's request creates it again.
+func TestAcquire_KeyIsCreatedAgain_QueuesBehindLaterClaims(t *testing.T) {
+	t.Parallel()
+	ctx := expect.Context(t)
+	admin := clientOf(t, own(t).Addrs())
+	st := storeOn(t, admin)
+	holder, waiter, later := waitingClaim(st, "n"), waitingClaim(st, "n"), waitingClaim(st, "n")
+	queue := func(c *expect.Claim) {
+		t.Helper()
+		if err := c.Take(ctx); !errors.Is(err, expect.ErrHeld) || c.State != driver.Queued {
+			t.Fatalf("got %v and the state %d, want a place in the queue", err, c.State)
+		}
+	}
+	must(t, holder.Take(ctx))
+	queue(waiter)
+	deleted, err := admin.Delete(ctx, waiter.Data.(*claimState).key, clientv3.WithPrevKV())
+	must(t, err)
+	queue(later)
+	kv := deleted.PrevKvs[0]
+	_, err = admin.Put(ctx, string(kv.Key), string(kv.Value), clientv3.WithLease(clientv3.LeaseID(kv.Lease)))
+	must(t, err)
+	must(t, holder.Free(ctx))
+	must(t, later.Take(ctx))
+	queue(waiter)
 }
