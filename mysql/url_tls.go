@@ -9,7 +9,7 @@ import (
 	client "github.com/go-sql-driver/mysql"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/parse"
+	"github.com/interlock-go/lock/internal/base/textparse"
 	"github.com/interlock-go/lock/internal/storekit/urlparam"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
@@ -163,7 +163,7 @@ func checkKeyRetrieval(u *driver.URL, s urlparam.Settings, config *client.Config
 	if encrypted || config.Net == "unix" || config.ServerPubKey != "" || config.Passwd == "" {
 		return
 	}
-	if allowed, ok := parse.Bool(s.Value("allowPublicKeyRetrieval")); ok && !allowed {
+	if allowed, ok := textparse.Bool(s.Value("allowPublicKeyRetrieval")); ok && !allowed {
 		u.Mistake("allowPublicKeyRetrieval=false cannot be enforced without TLS: use mysqls://, or set ssl-mode=VERIFY_IDENTITY")
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/interlock-go/lock/internal/base/parse"
+	"github.com/interlock-go/lock/internal/base/textparse"
 )
 
 // Set parses the flag's value.
@@ -97,7 +97,7 @@ var bareNumber = regexp.MustCompile(`^\d*\.?\d+$`)
 // to flock, minutes to CI systems and milliseconds to other lock libraries.
 func ParseDuration(s string) (time.Duration, error) {
 	s = strings.TrimSpace(s)
-	switch d, ok := parse.Duration(s); {
+	switch d, ok := textparse.Duration(s); {
 	case ok && d >= 0:
 		return d, nil
 	case strings.HasPrefix(s, "-"):

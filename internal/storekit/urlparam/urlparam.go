@@ -17,7 +17,7 @@ import (
 	"strings"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/parse"
+	"github.com/interlock-go/lock/internal/base/textparse"
 )
 
 // Rule says what becomes of some parameters.
@@ -115,7 +115,7 @@ func (r Rule) read(u *driver.URL, name string) string {
 	if r.values == nil {
 		return value
 	}
-	if on, ok := parse.Bool(value); ok {
+	if on, ok := textparse.Bool(value); ok {
 		value = strconv.FormatBool(on)
 	}
 	ours, ok := r.values[strings.ToLower(value)]

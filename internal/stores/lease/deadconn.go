@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/base/hangup"
 )
 
 // lateRead is the least time after which a read makes a [ConnChecker] check its connections.
@@ -35,7 +35,7 @@ func (s *Store) snapshotsOnLiveConn(ctx context.Context, updates []*update, peek
 	snapshots, err := s.snapshots(ctx, updates, peek)
 	wasLate := !late.Stop()
 	mayRepeat := errors.Is(err, driver.ErrUnavailable) && ctx.Err() == nil
-	if !mayRepeat || !wasLate && !errclass.IsHangUp(err) {
+	if !mayRepeat || !wasLate && !hangup.Is(err) {
 		return snapshots, err
 	}
 	// The first goes alone, since the others may be able to share its new connection.

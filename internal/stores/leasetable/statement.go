@@ -11,7 +11,7 @@ import (
 
 	"github.com/interlock-go/lock/internal/base/await"
 	"github.com/interlock-go/lock/internal/base/backoff"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/stores/lease"
 )
 
@@ -60,7 +60,7 @@ func (t *table) run[T any](ctx context.Context, d delivery, f func(Conn) (T, err
 			case class == classCommit, err != nil && m.TxStatus().needsCommit():
 				t.pool.drop(m)
 			case class == classOther:
-				wasClosed := m.Broken() || errclass.IsHangUp(err)
+				wasClosed := m.Broken() || hangup.Is(err)
 				notSent := t.pool.shared == nil && errors.Is(err, sqldriver.ErrBadConn) // not every driver of an application keeps that promise
 				t.pool.putFailed(m)
 				if tries == 1 && (notSent || wasClosed && d == repeatable) {

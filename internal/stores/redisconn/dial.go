@@ -9,8 +9,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/storekit/dialer"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // OpenDialer makes the Dialer for all clients of a, which the caller closes after them. timeout
@@ -46,7 +46,7 @@ func (a *Access) dial(ctx context.Context, network, addr string, timeout time.Du
 	switch {
 	case err == nil, dialer.IsDialError(err), speaksTLS(err):
 		return conn, err
-	case errclass.IsHangUp(err):
+	case hangup.Is(err):
 		return nil, &closedAtOnceError{err}
 	}
 	return nil, fmt.Errorf("TLS handshake: %w", err)

@@ -14,8 +14,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/contract"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
 // InfoField returns a field of INFO's answer.
@@ -166,7 +166,7 @@ func CrossSlot(ctx context.Context, client goredis.UniversalClient, prefix strin
 // DiagnoseHangUp returns the cause if err comes from a full server, or from a proxy that closes the
 // connection on commands that it does not know. Otherwise it returns err.
 func DiagnoseHangUp(ctx context.Context, o *goredis.Options, err error) error {
-	if !errclass.IsHangUp(err) {
+	if !hangup.Is(err) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -190,7 +190,7 @@ func DiagnoseHangUp(ctx context.Context, o *goredis.Options, err error) error {
 	case reply != "+PONG\r\n" && !strings.HasPrefix(reply, "-NOAUTH"):
 		return err
 	}
-	if _, helloErr := roundTrip("*2\r\n$5\r\nHELLO\r\n$1\r\n2\r\n"); !errclass.IsHangUp(helloErr) {
+	if _, helloErr := roundTrip("*2\r\n$5\r\nHELLO\r\n$1\r\n2\r\n"); !hangup.Is(helloErr) {
 		return err
 	}
 	return fmt.Errorf("%w: server answers PING but closes the connection on HELLO, as twemproxy does: connect to Redis directly", driver.ErrUnsupported)

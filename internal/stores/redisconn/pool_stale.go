@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/interlock-go/lock/internal/base/clock"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/base/hangup"
 )
 
 // A server or a firewall may have dropped a connection while it was idle. Only a request shows that,
@@ -43,5 +43,5 @@ func (p *Pool) isStale(c *conn, began time.Time, err error) bool {
 		p.gaveUp.Store(int64(clock.Mono()))
 		return true
 	}
-	return errclass.IsHangUp(err) && c.opened.Before(began)
+	return hangup.Is(err) && c.opened.Before(began)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/interlock-go/lock"
 	"github.com/interlock-go/lock/driver"
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/storekit/errclass"
 )
 
@@ -49,7 +50,7 @@ func IsOutOfConnections(err error) bool {
 // IsHangUp reports whether the server or a proxy has closed the connection: without a message, on an
 // administrator's request, or because it was idle.
 func IsHangUp(err error) bool {
-	return err != nil && (errclass.IsHangUp(err) || HasCode(err, "57P01", "57P05"))
+	return err != nil && (hangup.Is(err) || HasCode(err, "57P01", "57P05"))
 }
 
 // ClassifyLogin adds advice and a class to the error of a refused connection.

@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/interlock-go/lock/driver"
-	"github.com/interlock-go/lock/internal/base/parse"
+	"github.com/interlock-go/lock/internal/base/textparse"
 	"github.com/interlock-go/lock/internal/storekit/urltls"
 )
 
@@ -44,7 +44,7 @@ func (s *Settings) readTLS(u *driver.URL) {
 	strongest := -1
 	raise := func(name, mode string) {
 		mode = strings.ReplaceAll(strings.ToLower(mode), "_", "-")
-		if on, ok := parse.Bool(mode); ok {
+		if on, ok := textparse.Bool(mode); ok {
 			mode = strconv.FormatBool(on)
 		}
 		level := slices.Index(sslModes, cmp.Or(sslModeAliases[mode], mode))
@@ -55,7 +55,7 @@ func (s *Settings) readTLS(u *driver.URL) {
 	}
 	raise("sslmode", s.keywords["sslmode"])
 	saysHowFar := strongest >= slices.Index(sslModes, "require") || u.Has("sslaccept")
-	switch on, _ := parse.Bool(optional(u, "ssl")); {
+	switch on, _ := textparse.Bool(optional(u, "ssl")); {
 	case saysHowFar:
 	case on: // as in JDBC and node-postgres
 		raise("ssl", "verify-full")

@@ -15,7 +15,7 @@ import (
 
 	"github.com/interlock-go/lock/driver"
 	"github.com/interlock-go/lock/internal/base/clock"
-	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/base/hangup"
 	"github.com/interlock-go/lock/internal/stores/redisconn"
 	"github.com/interlock-go/lock/redis/internal/replicas"
 )
@@ -175,7 +175,7 @@ func (c *Client) RepeatAfter(err error, checked, stale bool) (delay time.Duratio
 		return 0, true
 	}
 	// The client closes its connections when it learns of the new master, and the old one those that WAIT.
-	closed := errors.Is(err, net.ErrClosed) || errclass.IsHangUp(err)
+	closed := errors.Is(err, net.ErrClosed) || hangup.Is(err)
 	switched := closed && c.replicas.failsOver && checked
 	if switched || errors.Is(err, replicas.ErrPaused) {
 		return pausePoll, true

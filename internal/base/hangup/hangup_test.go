@@ -1,4 +1,4 @@
-package errclass_test
+package hangup_test
 
 import (
 	"fmt"
@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/interlock-go/lock/internal/storekit/errclass"
+	"github.com/interlock-go/lock/internal/base/hangup"
 )
 
-func TestIsHangUp(t *testing.T) {
+func TestIs(t *testing.T) {
 	reset := os.NewSyscallError("read", syscall.ECONNRESET)
 	for err, want := range map[error]bool{
 		nil:                                  false,
@@ -26,8 +26,8 @@ func TestIsHangUp(t *testing.T) {
 		os.NewSyscallError("connect", syscall.ECONNREFUSED):   false,
 		os.NewSyscallError("socket", syscall.EMFILE):          false,
 	} {
-		if got := errclass.IsHangUp(err); got != want {
-			t.Errorf("IsHangUp(%v) = %v, want %v", err, got, want)
+		if got := hangup.Is(err); got != want {
+			t.Errorf("Is(%v) = %v, want %v", err, got, want)
 		}
 	}
 }

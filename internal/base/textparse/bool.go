@@ -1,5 +1,5 @@
-// Package parse reads the values that people write in flags, URLs and config files.
-package parse
+// Package textparse reads the values that people write in flags, URLs and config files.
+package textparse
 
 import "strings"
 

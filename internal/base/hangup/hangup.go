@@ -1,4 +1,5 @@
-package errclass
+// Package hangup recognizes the errors of a connection that its peer has closed.
+package hangup
 
 import (
 	"errors"
@@ -11,9 +12,9 @@ import (
 // transfers are the operations and system calls that read or write. Their error numbers differ on Windows.
 var transfers = []string{"read", "write", "wsarecv", "wsasend"}
 
-// IsHangUp reports whether err says that the peer has closed or reset a connection. Servers and
+// Is reports whether err says that the peer has closed or reset a connection. Servers and
 // proxies do that to idle connections, so a new connection may well work.
-func IsHangUp(err error) bool {
+func Is(err error) bool {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return true
 	}
