@@ -54,7 +54,7 @@ func main() {
 	}
 }
 
-// choose returns the stages that have one of the names or are in a group of that name, in the
+// choose returns the stages that have one of the names or are in a tier of that name, in the
 // order of the plan.
 func choose(all []stage, names []string, from string) ([]stage, error) {
 	if len(names) == 0 {

@@ -37,13 +37,13 @@ var compilerEnv = []string{"GOGC=400"}
 
 // stage is the unit that is timed, remembered and resumed.
 type stage struct {
-	name   string
-	about  string   // what it tests
-	groups []string // its tiers, and the make targets that run it
-	steps  []step
+	name  string
+	about string // what it tests
+	tiers []string
+	steps []step
 }
 
-func (s stage) isIn(name string) bool { return s.name == name || slices.Contains(s.groups, name) }
+func (s stage) isIn(name string) bool { return s.name == name || slices.Contains(s.tiers, name) }
 
 // firstTier returns the smallest tier that has the stage.
 func (s stage) firstTier() string {
@@ -65,6 +65,7 @@ const (
 // step is one call of go test, or of a script.
 type step struct {
 	in, except string // folders, or patterns such as "fence/..."
+	first      string // folders whose tests take longest, and so start first
 	ifEdited   string // folders that run only while they have uncommitted changes
 	run, skip  string // regular expressions for the names of tests
 	subtests   string // the rest of go test's -run, if only a part of each test runs
@@ -189,7 +190,8 @@ func (s *step) wrapper() []string {
 // buildArgs returns the flags of the build, and only the packages that have one of the tests.
 func (s *step) buildArgs(tests []test) []string {
 	args := []string{"-race=" + strconv.FormatBool(s.mode == race), "-tags=" + s.tag}
-	return append(args, packagesOf(tests)...)
+	first := slices.DeleteFunc(slices.Clone(tests), func(t test) bool { return !matchesDir(s.first, t.dir()) })
+	return append(args, packagesOf(append(first, tests...))...)
 }
 
 func packagesOf(tests []test) (dirs []string) {
