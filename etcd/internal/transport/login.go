@@ -262,7 +262,7 @@ func loginWithRetry(ctx context.Context, login func() (string, error)) (string, 
 				return a.token, a.err
 			}
 		case <-late.C:
-			open = open + 1
+			open++
 			pause = 3 * pause
 			late.Reset(pause)
 			go start()

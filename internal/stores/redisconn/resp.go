@@ -17,7 +17,7 @@ func (r *respCounter) scan(p []byte) {
 	for len(p) > 0 && !r.invalid {
 		if r.skip > 0 {
 			n := min(r.skip, len(p))
-			r.skip = r.skip - n
+			r.skip -= n
 			p = p[n:]
 			if r.skip == 0 {
 				r.endValue()

@@ -40,7 +40,7 @@ type Options struct {
 	OnlyAddr        string                                 // if set, the only address to try
 	FormerAddr      string                                 // if set, it is dialled instead of each address, and its server need not be suitable
 	AnyServer       bool                                   // the server need not be suitable
-	AllowCancel     bool                                   // for statements that may wait for long: see ErrNoCancel
+	AllowCancel     bool                                   // for statements that may wait for long: see errNoCancel
 	OnNotice        pgconn.NoticeHandler                   // replaces the user's
 	OnDial          func(addr string)                      // called before each attempt
 	OnLogin         func(addr string)                      // called after a login, even at an unsuitable server
@@ -210,7 +210,7 @@ func (l *login) dialServer(ctx context.Context, network, addr string) (net.Conn,
 
 func (l *login) dialCancel(ctx context.Context, network, addr string) (net.Conn, error) {
 	if !l.AllowCancel {
-		return nil, ErrNoCancel
+		return nil, errNoCancel
 	}
 	return l.dial(ctx, network, addr)
 }

@@ -3,7 +3,7 @@
 //
 //  1. Each login has its own copy of the user's configuration, after BeforeConnect.
 //  2. Its dial and lookup functions go through a [dialer.Dialer], and so follow that package's rules.
-//  3. pgx sends a cancel request only where that is allowed: see ErrNoCancel.
+//  3. pgx sends a cancel request only where that is allowed: see errNoCancel.
 //  4. Of several failed attempts, [errclass.PostgresLogin] chooses the one to report.
 package pgconnect
 
@@ -28,9 +28,9 @@ import (
 // callbackTimeout limits the user's connect hooks.
 const callbackTimeout = dialer.CallbackTimeout
 
-// ErrNoCancel is the error for a cancel request that is not allowed. PgBouncer can break down from
+// errNoCancel is the error for a cancel request that is not allowed. PgBouncer can break down from
 // one (its issue 801), and an overloaded server would cause many.
-var ErrNoCancel = errors.New("cancel requests are disabled")
+var errNoCancel = errors.New("cancel requests are disabled")
 
 // configOf returns the configuration for one login. It gives up if the pool's BeforeConnect hangs.
 func configOf(ctx context.Context, pool *pgxpool.Config) (*pgx.ConnConfig, error) {

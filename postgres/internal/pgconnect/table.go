@@ -135,7 +135,7 @@ func (c *tableConn) adaptToPooler(config *pgconn.Config) {
 	afterConnect := config.AfterConnect
 	config.DialFunc = splitDial(dial, func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if !direct.Load() {
-			return nil, ErrNoCancel
+			return nil, errNoCancel
 		}
 		ctx, cancel := context.WithTimeout(ctx, cancelTimeout)
 		defer cancel()

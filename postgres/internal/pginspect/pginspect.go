@@ -137,7 +137,8 @@ func (r *lockRow) rank(key int64) int {
 // has the name that [pgkeys.Name] returns for its number.
 func (in *Inspector) List(ctx context.Context, prefix string) iter.Seq2[driver.Entry, error] {
 	return func(yield func(driver.Entry, error) bool) {
-		if !strings.HasPrefix(pgkeys.NamePrefix, prefix) && !strings.HasPrefix(prefix, pgkeys.NamePrefix) {
+		common := min(len(prefix), len(pgkeys.NamePrefix))
+		if prefix[:common] != pgkeys.NamePrefix[:common] {
 			yield(driver.Entry{}, fmt.Errorf("%w: the server stores hashes, not names: list all locks, without a prefix", driver.ErrUnsupported))
 			return
 		}

@@ -2,6 +2,8 @@ package pgsession
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,7 +77,8 @@ func TestCancelRequests(t *testing.T) {
 	for _, d := range []pgconnect.Options{pgconnect.QueryOptions(), c.standby.options()} {
 		conn, err := c.connector.Connect(t.Context(), d)
 		must(t, err)
-		if err := conn.CancelRequest(t.Context()); errors.Is(err, pgconnect.ErrNoCancel) != (d.OnNotice == nil) {
+		err = conn.CancelRequest(t.Context())
+		if refused := strings.Contains(fmt.Sprint(err), "cancel requests are disabled"); refused != (d.OnNotice == nil) {
 			t.Errorf("a connection that waits for a standby (%v) sends a cancel request: %v", d.OnNotice != nil, err)
 		}
 		must(t, conn.Close(t.Context()))

@@ -134,7 +134,7 @@ func (s *Session) backOff(delay time.Duration, sure bool) {
 			s.failed = s.round
 		}
 		s.backingOff = true
-		s.round = s.round + 1
+		s.round++
 	})
 	defer s.set(func() { s.backingOff = false })
 	pause := time.NewTimer(minReconnectDelay + backoff.Jitter(minReconnectDelay))
