@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/interlock-go/lock v0.0.0-20270110101111-8111ece9a291
+	github.com/interlock-go/lock v0.0.0-20270110135930-6a2f9a68694a
 )
 
 require (
